@@ -115,7 +115,7 @@ enum BucketCommand {
 
 #[derive(clap::Args, Debug)]
 struct Settings {
-    /// Copies of each chunk, 1 to 16. This ends erasure coding
+    /// Copies of each chunk, 1 to 16. This ends erasure coding. A new bucket without it has one for each disk, up to 3
     #[arg(long, value_name = "N", group = "redundancy")]
     copies: Option<u32>,
     /// Keep large files as K data shards and M parity shards, 2+1 to 16+4. 4+2 takes 1.5 times their size, survives two lost
@@ -403,6 +403,9 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
             |field: &str| value[field].as_str().map_or_else(|| value[field].to_string(), str::to_owned);
         let word = |field: &str| field.trim_end_matches("_name").to_owned();
         let mut rows: Vec<_> = fields.map(|field| [word(field), text(field)]).into();
+        if bucket.default_policy && Policy::resolved(bucket.policy).target < Policy::resolved(None).target {
+            rows.push(["copies".to_owned(), "the default, which rises to 3 as disks join".to_owned()]);
+        }
         rows.extend(quota::fields(bucket.usage.as_ref()));
         rows.extend(erasure(bucket).map(|code| ["erasure".to_owned(), code]));
         rows.extend(bucket_conversion::progress(bucket, backlog).map(|text| ["conversion".to_owned(), text]));

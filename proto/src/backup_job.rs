@@ -16,6 +16,8 @@ static NO_JOB: v1::BackupJob = v1::BackupJob {
     content: false,
     target: String::new(),
     machine: String::new(),
+    device: String::new(),
+    on_source_device: false,
 };
 
 /// The name of a schedule is also that of a folder and of a systemd instance.

@@ -102,7 +102,7 @@ impl Planning<'_> {
         let policy = bucket.and_then(|bucket| bucket.policy).unwrap_or_default();
         let candidate = |node: &LiveNode| {
             let LiveNode { node, domain, zone, free, capacity, .. } = node.clone();
-            Candidate { node, domain, zone, free, capacity }
+            Candidate { node, domain, zone, free, capacity, device: 0 }
         };
         let candidates: Vec<_> = self.nodes.iter().filter(|node| node.writable).map(candidate).collect();
         let (task, none, seed) = (Task::Put { file: 0 }, BTreeSet::new(), CHUNK.chunk.as_bytes());
@@ -235,5 +235,6 @@ fn live(node: Node, state: NodeState) -> Result<LiveNode, DfsError> {
         busy: false,
         reads: 0,
         writes: 0,
+        device: 0,
     })
 }

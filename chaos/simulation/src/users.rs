@@ -169,6 +169,7 @@ fn choose(manager: &ReplicaManager, table: &NodeTable, policy: v1::Policy, piece
         zone: at.row.zone.clone(),
         free: manager.registry.plannable(&at.node, ADMIN, manager.now()),
         capacity: at.row.capacity,
+        device: at.row.device,
     };
     let candidates: Vec<_> = table.iter().filter(|at| at.takes_chunks()).map(candidate).collect();
     place(&candidates, policy.target as usize, &BTreeSet::new(), piece.key.chunk.as_bytes())

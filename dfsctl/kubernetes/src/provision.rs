@@ -66,7 +66,9 @@ pub(super) fn differences(
     bucket: Option<&v1::Bucket>,
 ) -> Result<Option<BucketOptions>, CliError> {
     let code = bucket.and_then(|bucket| bucket.policy?.erasure());
-    let copies = bucket.filter(|_| code.is_none()).map(|bucket| Policy::resolved(bucket.policy).target);
+    let copies = bucket
+        .filter(|bucket| code.is_none() && !bucket.default_policy)
+        .map(|bucket| Policy::resolved(bucket.policy).target);
     let has_versions = bucket.is_some_and(|bucket| bucket.versioning() == v1::Versioning::On);
     let options = BucketOptions {
         policy: spec.copies.filter(|wanted| Some(*wanted) != copies).map(Policy::copies),

@@ -62,7 +62,14 @@ mod tests {
             ("n2", "b", 3 * length, [false, false]),
         ] {
             let node = NodeId::new(name).unwrap();
-            let target = Candidate { node, domain: domain.into(), zone: String::new(), free, capacity: free };
+            let target = Candidate {
+                node,
+                domain: domain.into(),
+                zone: String::new(),
+                device: 0,
+                free,
+                capacity: free,
+            };
             let mut trial = DrainTrial::new(n1, vec![target]);
             assert_eq!(
                 chunks.each_ref().map(|chunk| trial.place(chunk)),

@@ -17,6 +17,8 @@ pub struct Candidate {
     pub node: NodeId,
     pub domain: String,
     pub zone: String,
+    /// As in [`dfs_proto::v1::NodeRow::device`].
+    pub device: u64,
     /// Bytes that it is willing to take. A node with zero is full and is never chosen.
     pub free: u64,
     /// Bytes it has in all.
@@ -26,7 +28,7 @@ pub struct Candidate {
 /// Free space counts in steps of 1 MiB.
 const WEIGHT_UNIT: u64 = 1 << 20;
 
-/// Up to `want` different nodes, the best first: each in a zone and a domain of its own as long as there is one,
+/// Up to `want` different nodes, the best first: each in a zone, a domain and a device of its own as long as there is one,
 /// then in those that have the fewest. There are fewer nodes in the result if not enough are suitable. Nodes of
 /// `exclude` and full ones are not chosen, and a node with less than 1/64 of its capacity free is chosen only
 /// when nothing else is left.
@@ -73,12 +75,12 @@ pub fn place_healthy(
             .enumerate()
             .min_by_key(|(rank, (full, _, candidate))| {
                 let crowding = used.crowding(&candidate.domain, &candidate.zone);
-                (*full, crowding, degraded.contains(&candidate.node), *rank)
+                (*full, crowding, used.on_device(candidate.device), degraded.contains(&candidate.node), *rank)
             })
             .map(|(rank, _)| rank)
             .expect("not empty");
         let (_, _, candidate) = ranked.remove(least);
-        used.add(&candidate.domain, &candidate.zone);
+        used.add_on(&candidate.domain, &candidate.zone, candidate.device);
         chosen.push(candidate.node.clone());
     }
     chosen
@@ -128,7 +130,14 @@ mod tests {
 
     fn candidate(name: &str, domain: &str, gib: u64) -> Candidate {
         let node = NodeId::new(name).unwrap();
-        Candidate { node, domain: domain.into(), zone: String::new(), free: gib << 30, capacity: 1000 << 30 }
+        Candidate {
+            node,
+            domain: domain.into(),
+            zone: String::new(),
+            device: 0,
+            free: gib << 30,
+            capacity: 1000 << 30,
+        }
     }
 
     fn names(nodes: &[NodeId]) -> Vec<&str> {
@@ -198,6 +207,23 @@ mod tests {
                 names(&nodes).join(" ")
             };
             assert_eq!([2, 3, 4, 5].map(chosen), ["", "n5", "n5", "n5 n2"]);
+        }
+    }
+
+    #[test]
+    fn nodes_that_share_a_device_take_copies_only_for_lack_of_devices() {
+        let on = |(name, device)| Candidate { device, ..candidate(name, "a", 100) };
+        let nodes = [("x1", 1), ("x2", 1), ("x3", 1), ("y1", 2), ("y2", 2), ("z1", 3)].map(on);
+        for seed in 0..50u8 {
+            let devices = |nodes: &[Candidate], want| {
+                let mut chosen = place(nodes, want, &BTreeSet::new(), &[seed]);
+                chosen.sort();
+                chosen.iter().map(|node| &node.as_str()[..1]).collect::<String>()
+            };
+            assert_eq!(
+                [devices(&nodes, 3), devices(&nodes, 5), devices(&nodes[..3], 3)],
+                ["xyz", "xxyyz", "xxx"]
+            );
         }
     }
 

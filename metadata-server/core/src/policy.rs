@@ -8,10 +8,21 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_TARGET;
 use dfs_types::{DfsError, ErasureCode, ErrorCode};
 
-/// The policy of a bucket that names none: three copies, and two of them before a commit succeeds.
+/// The policy of a bucket that names none, with enough disks: three copies, and two of them before a commit succeeds.
 pub const DEFAULT: v1::Policy = v1::Policy { target: 3, min_ack: 2, data_shards: 0, parity_shards: 0 };
 
 const COPIES_BITS: u32 = 8;
+
+/// [`DEFAULT`] in a cluster that has had so many disks.
+pub(crate) fn default_for(disks: u32) -> v1::Policy {
+    let target = disks.clamp(1, DEFAULT.target);
+    v1::Policy { target, min_ack: target.min(DEFAULT.min_ack), ..DEFAULT }
+}
+
+/// Whether a request says nothing about the policy.
+pub fn is_unnamed(requested: Option<&v1::Policy>) -> bool {
+    requested.is_none_or(|policy| *policy == v1::Policy::default())
+}
 
 /// The requested policy with its gaps filled. Target and code come from `fallback` if it names neither, and min_ack follows the rule of
 /// common.proto (1 for 1, 2 for 2, target - 1 above). Errors: `invalid_argument`.

@@ -14,7 +14,7 @@ use crate::balance::FillLevels;
 use crate::placement::{Candidate, place_healthy};
 use crate::query::{ChunkView, CopyView, Deficit};
 use crate::rows::ChunkKey;
-use crate::spread::{Spread, can_spare, crowding_of_shard, widens};
+use crate::spread::{Spread, can_spare, crowding_of_shard, evens_devices, widens};
 
 pub use recode::{RecodePlan, SplitOrder, plan_recode, room_for_decoding};
 pub use shards::{ShardSource, StripeSources};
@@ -25,6 +25,8 @@ pub struct LiveNode {
     pub node: NodeId,
     pub domain: String,
     pub zone: String,
+    /// As in [`dfs_proto::v1::NodeRow::device`].
+    pub device: u64,
     /// Copies can be read from it, because it answers.
     pub readable: bool,
     /// It may take copies, because it is up and does not drain.
@@ -44,7 +46,7 @@ pub struct LiveNode {
 impl LiveNode {
     fn candidate(&self, free: u64) -> Candidate {
         let (node, domain, zone) = (self.node.clone(), self.domain.clone(), self.zone.clone());
-        Candidate { node, domain, zone, free, capacity: self.capacity }
+        Candidate { node, domain, zone, device: self.device, free, capacity: self.capacity }
     }
 }
 
@@ -103,7 +105,7 @@ pub struct Plan {
 struct Lack<'c> {
     chunk: &'c ChunkView,
     missing: usize,
-    /// The new copy must add a domain or a zone.
+    /// The new copy must add a domain, a zone or a device.
     new_domain: bool,
 }
 
@@ -204,7 +206,8 @@ impl<'n> Planner<'n> {
         possible: &[&LiveNode],
         want: usize,
     ) -> Vec<NodeId> {
-        let possible = self.without_needless_degraded(chunk, possible, &present.spread, want);
+        let possible = self.without_needless_sharing(chunk, possible, &present.spread);
+        let possible = self.without_needless_degraded(chunk, &possible, &present.spread, want);
         let (degraded, seed) = (&self.avoid.degraded, chunk.key.chunk.as_bytes());
         let place = |want: usize, refused: bool| {
             let candidates = self.candidates(chunk, &possible, refused);
@@ -215,6 +218,26 @@ impl<'n> Planner<'n> {
             targets.extend(place(want - targets.len(), true));
         }
         targets
+    }
+
+    /// Leaves out the nodes whose device has more of the chunk than another one in their domain. Otherwise they would be chosen
+    /// whenever that one is busy.
+    fn without_needless_sharing<'p>(
+        &self,
+        chunk: &ChunkView,
+        possible: &[&'p LiveNode],
+        spread: &Spread,
+    ) -> Vec<&'p LiveNode> {
+        let is_kept = |node: &&LiveNode| {
+            let shared = spread.on_device(node.device);
+            let is_better = |other: &&LiveNode| {
+                other.domain == node.domain
+                    && spread.on_device(other.device) < shared
+                    && !self.avoid.targets.contains(&(chunk.key, other.node.clone()))
+            };
+            shared == 0 || !possible.iter().any(is_better)
+        };
+        possible.iter().copied().filter(is_kept).collect()
     }
 
     /// Leaves out the degraded nodes that would not be chosen if all nodes were idle. Waiting for a healthy node that is busy
@@ -257,7 +280,7 @@ impl<'n> Planner<'n> {
                 holders.insert(node.node.clone());
             }
             if copy.counts() {
-                spread.add(&node.domain, &node.zone);
+                spread.add_on(&node.domain, &node.zone, node.device);
             }
             if node.readable {
                 let failed = self.avoid.sources.contains(&(chunk.key, node.node.clone()));
@@ -277,7 +300,7 @@ impl<'n> Planner<'n> {
             let Some(Budget { node, .. }) = self.nodes.get(copy.holder.node_id.as_str()) else { continue };
             holders.insert(node.node.clone());
             if copy.counts() {
-                spread.add(&node.domain, &node.zone);
+                spread.add_on(&node.domain, &node.zone, node.device);
             }
         }
         sources.sort_by_key(|(doubted, avoided, reads, name, _)| (*doubted, *avoided, *reads, *name));
@@ -291,7 +314,9 @@ impl<'n> Planner<'n> {
             node.writable
                 && node.free > lack.chunk.sealed_length
                 && !present.holders.contains(&node.node)
-                && (!lack.new_domain || widens(lack.chunk, &present.spread, &node.domain, &node.zone))
+                && (!lack.new_domain
+                    || widens(lack.chunk, &present.spread, &node.domain, &node.zone)
+                    || evens_devices(lack.chunk, &present.spread, &node.domain, node.device))
         };
         self.nodes.values().map(|budget| budget.node).filter(fits).collect()
     }
@@ -357,19 +382,26 @@ pub fn crowded(chunk: &ChunkView, eligible: usize) -> bool {
         && domains(chunk).len() < eligible.min(chunk.wanted as usize)
 }
 
-/// The copy to take away from a chunk that has too many: one that shares its domain with another, preferably on a
+/// The copy to take away from a chunk that has too many: one that shares its domain and its device with another, preferably on a
 /// node that is suspect, and else on the fullest. None: no copy can go without harm, or the chunk is in trash.
 pub fn surplus_copy<'c>(chunk: &'c ChunkView, fill: &FillLevels) -> Option<&'c CopyView> {
     if chunk.wanted == 0 || chunk.present <= chunk.wanted {
         return None;
     }
-    let domains = domains(chunk);
+    let (domains, spread) = (domains(chunk), Spread::of_chunk(chunk));
     let shares = |copy: &CopyView| domains.get(copy.holder.domain.as_str()).is_some_and(|count| *count > 1);
     // Among equal copies the chunk's id decides. Otherwise one node would lose its copy of every chunk.
     let lot = |copy: &CopyView| chunk.key.chunk.0[copy.holder.number as usize % 32];
     let rank = |copy: &&CopyView| {
         let number = copy.holder.number;
-        (shares(copy), copy.holder.state == NodeState::Suspect, fill.level(number), lot(copy), number)
+        (
+            shares(copy),
+            spread.on_device(copy.holder.device).max(1),
+            copy.holder.state == NodeState::Suspect,
+            fill.level(number),
+            lot(copy),
+            number,
+        )
     };
     let counting = chunk.copies.iter().filter(|copy| copy.counts());
     counting.filter(|copy| can_spare(chunk, copy)).max_by_key(rank)
@@ -387,6 +419,7 @@ mod tests {
             node: NodeId::new(name).unwrap(),
             domain: domain.into(),
             zone: String::new(),
+            device: 0,
             readable: true,
             writable: true,
             free: 1 << 40,

@@ -1,5 +1,6 @@
 //! How copies are distributed over failure domains and zones. A domain lies in one zone, and the nodes without a zone
-//! count as one zone. So in a cluster without zones, only the domains decide.
+//! count as one zone. So in a cluster without zones, only the domains decide. A device lies in one domain, and
+//! matters only where copies have to share that.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,11 +13,17 @@ use crate::query::{ChunkView, CopyView};
 pub struct Spread {
     domains: BTreeMap<String, usize>,
     zones: BTreeMap<String, usize>,
+    /// The domain of each device that is known, and its copies.
+    devices: BTreeMap<u64, (String, usize)>,
 }
 
 impl Spread {
     pub fn of_copies<'a>(copies: impl IntoIterator<Item = &'a CopyView>) -> Self {
-        Self::of(copies.into_iter().map(|copy| (copy.holder.domain.as_str(), copy.holder.zone.as_str())))
+        let mut spread = Self::default();
+        for CopyView { holder, .. } in copies {
+            spread.add_on(&holder.domain, &holder.zone, holder.device);
+        }
+        spread
     }
 
     /// Of the copies that count. For a shard, those of its whole stripe.
@@ -24,10 +31,14 @@ impl Spread {
         Self::of_copies(chunk.copies.iter().chain(chunk.sibling_copies()).filter(|copy| copy.counts()))
     }
 
-    /// The widest that these nodes allow: one copy in each of their domains.
+    /// The widest that these nodes allow: one copy in each of their domains, and on each device.
     pub fn widest<'a>(nodes: impl IntoIterator<Item = &'a v1::NodeRow>) -> Self {
-        let labels = nodes.into_iter().map(|node| (node.domain.as_str(), node.zone.as_str()));
-        Self::of(labels.collect::<BTreeSet<_>>())
+        let (mut labels, mut devices) = (BTreeSet::new(), BTreeMap::new());
+        for node in nodes {
+            labels.insert((node.domain.as_str(), node.zone.as_str()));
+            devices.extend((node.device != 0).then(|| (node.device, (node.domain.clone(), 1))));
+        }
+        Self { devices, ..Self::of(labels) }
     }
 
     /// Of copies in these domains and zones.
@@ -42,6 +53,18 @@ impl Spread {
     pub fn add(&mut self, domain: &str, zone: &str) {
         *self.domains.entry(domain.to_owned()).or_default() += 1;
         *self.zones.entry(zone.to_owned()).or_default() += 1;
+    }
+
+    pub fn add_on(&mut self, domain: &str, zone: &str, device: u64) {
+        self.add(domain, zone);
+        if device != 0 {
+            self.devices.entry(device).or_insert_with(|| (domain.to_owned(), 0)).1 += 1;
+        }
+    }
+
+    /// The copies on this device; 0 if it is not known.
+    pub fn on_device(&self, device: u64) -> usize {
+        self.devices.get(&device).map_or(0, |(_, copies)| *copies)
     }
 
     pub fn domains(&self) -> usize {
@@ -86,6 +109,25 @@ pub fn lacks_zones(chunk: &ChunkView, widest: &Spread) -> bool {
     chunk.stripe.is_none() && chunk.present >= chunk.wanted && Spread::of_chunk(chunk).zones() < possible
 }
 
+/// Whether a chunk has enough copies, but shares a device while another one of the `widest` spread could relieve it.
+pub fn lacks_devices(chunk: &ChunkView, widest: &Spread) -> bool {
+    let pieces = || chunk.copies.iter().chain(chunk.sibling_copies()).map(|copy| copy.holder.device);
+    let is_shared = |device| device != 0 && pieces().filter(|other| *other == device).count() > 1;
+    if chunk.wanted == 0 || chunk.present < chunk.wanted || !pieces().any(is_shared) {
+        return false;
+    }
+    let spread = Spread::of_chunk(chunk);
+    widest.devices.iter().any(|(device, (domain, _))| evens_devices(chunk, &spread, domain, *device))
+}
+
+/// Whether a copy on this device, in place of another one in its domain, would leave the devices more even.
+pub fn evens_devices(chunk: &ChunkView, spread: &Spread, domain: &str, device: u64) -> bool {
+    let mut neighbours = chunk.copies.iter().filter(|copy| copy.counts() && copy.holder.domain == domain);
+    device != 0
+        && chunk.own_stripe().is_none()
+        && neighbours.any(|copy| spread.on_device(device) + 1 < spread.on_device(copy.holder.device))
+}
+
 /// For a shard with one copy: how many shards of its stripe are in its domain, in its zone, and in all.
 pub fn crowding_of_shard(shard: &ChunkView) -> Option<(usize, usize, usize)> {
     let stripe = shard.parent_stripe().filter(|_| shard.wanted > 0 && shard.present == 1)?;
@@ -126,8 +168,8 @@ mod tests {
     use super::*;
     use crate::query;
     use crate::repair::{self, Avoid, Limits, LiveNode};
-    use crate::rules::features::{RELEASE_0_8, RELEASE_0_9};
-    use crate::testing::{CLUSTER, World, change};
+    use crate::rules::features::{RELEASE_0_8, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11};
+    use crate::testing::{CLUSTER, World, change, register};
     use dfs_types::{NodeId, PrincipalId};
 
     const LIMITS: Limits = Limits { orders: 64, per_target: 64, per_source: 64 };
@@ -150,6 +192,7 @@ mod tests {
             node: NodeId::new(name).unwrap(),
             domain: name.into(),
             zone: zone.into(),
+            device: 0,
             readable: true,
             writable: true,
             free: 1 << 40,
@@ -204,6 +247,62 @@ mod tests {
             assert_eq!(trim(&mut world, ann, n, surplus), 1, "chunk {n} on {surplus}");
             assert!(!lacks_zones(&world.chunk(ann, n).unwrap(), &Spread::of(NODES)));
         }
+    }
+
+    /// One domain, in which n1 to n3 share a device.
+    fn one_machine(level: u32, holders: &[&str]) -> (World, PrincipalId, Vec<LiveNode>) {
+        let (mut world, ann, bucket) = World::at_level(level).and_nodes(&[], 3);
+        let mut nodes = live();
+        for (node, device) in nodes.iter_mut().zip([1, 1, 1, 2, 3]) {
+            (node.domain, node.zone, node.device) = ("a".into(), String::new(), device);
+            let v1::command::Kind::RegisterNode(c) = register(node.node.as_str(), "a", 1) else {
+                unreachable!()
+            };
+            world.ok(CLUSTER, v1::command::Kind::RegisterNode(v1::RegisterNode { device, ..c }));
+        }
+        world.file(ann, &bucket, "a", &CHUNKS, holders);
+        (world, ann, nodes)
+    }
+
+    #[test]
+    fn repair_goes_to_the_device_without_a_copy_also_if_it_has_to_wait() {
+        let (world, _, mut nodes) = one_machine(RELEASE_0_11, &["n1", "n4"]);
+        let deficits = query::deficits_page(&world.kv, None, 100).unwrap();
+        let plan = |nodes: &[LiveNode]| repair::plan(&deficits, nodes, &Avoid::default(), LIMITS);
+        assert_eq!(targets(&plan(&nodes)), ["n5"; 8]);
+        nodes[4].busy = true;
+        assert_eq!(targets(&plan(&nodes)), ["n5"]);
+        nodes[4].free = 0;
+        assert_eq!(plan(&nodes).orders.len(), 8);
+    }
+
+    #[test]
+    fn copies_that_share_a_device_move_apart() {
+        let (mut world, ann, nodes) = one_machine(RELEASE_0_11, &["n1", "n2", "n4"]);
+        let rows = query::node_rows(&world.kv).unwrap();
+        for n in CHUNKS {
+            let chunk = world.chunk(ann, n).unwrap();
+            assert!(
+                lacks_devices(&chunk, &Spread::widest(&rows))
+                    && !lacks_devices(&chunk, &Spread::widest(&rows[..4]))
+            );
+            assert_eq!(
+                targets(&repair::plan_domain_balance(&[chunk], &nodes, &Avoid::default(), LIMITS)),
+                ["n5"]
+            );
+            let changes = vec![change(world.chunk_key(ann, n), world.at("n5"))];
+            world.ok(CLUSTER, v1::command::Kind::AddLocations(v1::AddLocations { changes }));
+            let chunk = world.chunk(ann, n).unwrap();
+            let surplus = &repair::surplus_copy(&chunk, &Default::default()).unwrap().holder.node_id;
+            assert_eq!(trim(&mut world, ann, n, surplus), 1);
+            assert!(!lacks_devices(&world.chunk(ann, n).unwrap(), &Spread::widest(&rows)));
+        }
+    }
+
+    #[test]
+    fn below_level_11_devices_are_not_stored() {
+        let (world, ..) = one_machine(RELEASE_0_10, &["n1", "n2"]);
+        assert!(query::node_rows(&world.kv).unwrap().iter().all(|row| row.device == 0));
     }
 
     /// A member of release 0.8 ignores the field, and all members must have the same rows.

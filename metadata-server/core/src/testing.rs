@@ -387,6 +387,7 @@ pub fn register(name: &str, domain: &str, n: u8) -> Kind {
         zone: String::new(),
         capacity: 1 << 40,
         wrapped_secret: vec![2; 66].into(),
+        device: 0,
     })
 }
 

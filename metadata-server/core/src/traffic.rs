@@ -138,6 +138,7 @@ mod tests {
             busy: false,
             reads: 0,
             writes: 0,
+            device: 0,
         };
         let (small, large) = (disk("small", 1 << 40), disk("large", 256 * MIB * 48 * 3600));
         for (setting, expected) in [(None, [16, 4]), (Some(32 * MIB), [32, 32])] {

@@ -25,7 +25,8 @@ impl ReplicaManager {
         let incarnation = Incarnation::from_slice(&request.incarnation)?;
         let now = (self.now(), self.clock.unix_millis());
         let view = self.view()?;
-        let heard = is_at(&view, request)? && self.registry.heard(&node, request, incarnation, now);
+        let device = self.registry.life(&node).map(|life| life.device).unwrap_or_default();
+        let heard = is_at(&view, request, &device)? && self.registry.heard(&node, request, incarnation, now);
         if heard {
             for fault in request.faults.iter().take(MAX_FAULTS) {
                 let key = ChunkKey::from_slices(&fault.realm_id, &fault.chunk_id)?;
@@ -52,13 +53,14 @@ impl ReplicaManager {
 
 /// Whether the node is listed at the address where this heartbeat comes from. If another server ran for a moment on a
 /// copy of the data directory, everybody would look for the node at that server's address for ever. So the node has to
-/// register again, which is refused while the other server runs. So does a node whose zone is not listed, because it
+/// register again, which is refused while the other server runs. So does a node whose zone or device is not listed, because it
 /// registered before the feature level was raised.
-fn is_at(kv: &dyn KvRead, heartbeat: &v1::HeartbeatRequest) -> Result<bool, DfsError> {
+fn is_at(kv: &dyn KvRead, heartbeat: &v1::HeartbeatRequest, device: &str) -> Result<bool, DfsError> {
     if heartbeat.address.is_empty() {
         return Ok(true);
     }
-    let listed = query::node(kv, &heartbeat.node_id)?;
+    let Some(query::NodeView { row, .. }) = query::node(kv, &heartbeat.node_id)? else { return Ok(true) };
     let zone = query::zone_to_store(kv, &heartbeat.zone)?;
-    Ok(listed.is_none_or(|listed| listed.row.address == heartbeat.address && listed.row.zone == zone))
+    let lacks_device = row.device == 0 && query::device_to_store(kv, &row.domain, device)? != 0;
+    Ok(row.address == heartbeat.address && row.zone == zone && !lacks_device)
 }

@@ -253,10 +253,12 @@ impl ReplicaManager {
             capacity => capacity,
         };
         let zone = query::zone_to_store(&view, &request.zone)?;
+        let device = query::device_to_store(&view, &request.domain, &request.device)?;
         let unchanged = same.is_some_and(|row| {
             row.address == request.address
                 && row.domain == request.domain
                 && row.zone == zone
+                && row.device == device
                 && row.capacity == capacity
                 && row.state() != v1::NodeState::Removed
                 // An operator gave this directory up, and it is back. So it is no longer given up.
@@ -280,6 +282,7 @@ impl ReplicaManager {
                 address: request.address.clone(),
                 domain: request.domain.clone(),
                 zone: zone.to_owned(),
+                device,
                 capacity,
                 wrapped_secret,
             });

@@ -226,6 +226,7 @@ impl SimulatedLeader<'_> {
             busy: settings.busy == 1,
             reads,
             writes,
+            device: 0,
         }
     }
 }

@@ -71,6 +71,7 @@ fn live_node(number: u64, usage: &NodeUsage) -> LiveNode {
         busy: false,
         reads: 0,
         writes: 0,
+        device: 0,
     }
 }
 
@@ -88,6 +89,7 @@ fn chunk(settings: &Settings, node: u64, index: u64) -> ChunkView {
             state: NodeState::Up,
             current: true,
             since: 0,
+            device: 0,
         };
         CopyView { holder, epoch: 0, doubted: false }
     };

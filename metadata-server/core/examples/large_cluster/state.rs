@@ -159,5 +159,6 @@ pub fn registration(settings: &Settings, number: u64) -> Kind {
         domain: domain(settings, number),
         capacity: settings.capacity(),
         wrapped_secret: vec![1; 66].into(),
+        device: 0,
     })
 }

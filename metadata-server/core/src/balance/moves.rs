@@ -61,7 +61,7 @@ pub fn plan_round(plan: &BalancePlan, live: &[LiveNode], pages: &[ChunkPage]) ->
     Round { moves: planner.moves, examined }
 }
 
-/// Whether the copy `from` may be replaced by one on `target`: the chunk then survives the loss of any domain or zone as well as before,
+/// Whether the copy `from` may be replaced by one on `target`: the chunk then survives the loss of any device, domain or zone as well as before,
 /// and apply will accept the trim.
 fn may_take(chunk: &ChunkView, from: &CopyView, target: &LiveNode) -> bool {
     let all = || chunk.copies.iter().chain(chunk.sibling_copies());
@@ -71,6 +71,12 @@ fn may_take(chunk: &ChunkView, from: &CopyView, target: &LiveNode) -> bool {
     let counting = || all().filter(|copy| copy.counts());
     let in_zone = |zone: &str| counting().filter(|copy| copy.holder.zone == zone).count();
     if from.holder.zone != target.zone && in_zone(&target.zone) >= in_zone(&from.holder.zone) {
+        return false;
+    }
+    let on_device =
+        |device: u64| counting().filter(|copy| device != 0 && copy.holder.device == device).count();
+    if from.holder.device != target.device && on_device(target.device) >= on_device(from.holder.device).max(1)
+    {
         return false;
     }
     let copies_in = |domain: &str| counting().filter(|copy| copy.holder.domain == domain).count();

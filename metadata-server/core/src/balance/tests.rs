@@ -42,6 +42,7 @@ impl ModelCluster {
             busy: false,
             reads: 0,
             writes: 0,
+            device: 0,
         });
     }
 
@@ -57,6 +58,7 @@ impl ModelCluster {
             state: NodeState::Up,
             current: true,
             since: 0,
+            device: self.nodes[number].device,
         };
         CopyView { holder, epoch: 1, doubted: false }
     }
@@ -69,6 +71,7 @@ impl ModelCluster {
             domain: node.domain.clone(),
             free: node.free,
             capacity: node.capacity,
+            device: node.device,
         };
         let candidates: Vec<Candidate> = self.nodes.iter().map(candidate).collect();
         for _ in 0..count {
@@ -159,6 +162,20 @@ fn spread(chunk: &ChunkView) -> (usize, usize) {
     let mut domains: BTreeMap<&str, usize> = BTreeMap::new();
     chunk.copies.iter().for_each(|copy| *domains.entry(&copy.holder.domain).or_default() += 1);
     (domains.len(), domains.into_values().max().unwrap_or(0))
+}
+
+#[test]
+fn no_move_brings_two_copies_onto_one_device() {
+    let mut cluster = ModelCluster::of(&["a", "a", "a"], 2000 * MIB);
+    cluster.put(100, 4 * MIB, 3);
+    cluster.add_node("a", 2000 * MIB);
+    let devices = [1, 2, 3, 1];
+    cluster.nodes.iter_mut().zip(devices).for_each(|(node, device)| node.device = device);
+    for copy in cluster.chunks.values_mut().flat_map(|chunk| &mut chunk.copies) {
+        copy.holder.device = devices[copy.holder.number as usize];
+    }
+    assert!(cluster.run() > 0);
+    assert_eq!(["n1", "n2"].map(|node| cluster.chunks_of(node).count()), [100; 2]);
 }
 
 #[test]

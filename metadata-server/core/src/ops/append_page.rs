@@ -26,7 +26,7 @@ use crate::rules::features::{RELEASE_0_3, RELEASE_0_4, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::purges::{Unfit, fit};
 use crate::rules::stripes::OfferedStripe;
-use crate::rules::{buckets, recovery, upload_links, uploads, usage};
+use crate::rules::{buckets, default_copies, recovery, upload_links, uploads, usage};
 
 /// Length of the sealed secrets: a nonce, 32 bytes for each chunk, and a tag.
 fn most_sealed(chunks: usize) -> usize {
@@ -70,7 +70,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AppendPage) -> OpResult {
     if upload.state() != v1::UploadState::Open {
         return refuse(ErrorCode::UploadNotFound, "the upload was committed already");
     }
-    let (bucket_id, _) = buckets::to_go_on(ctx, &upload.bucket_id, &upload.key)?;
+    let (bucket_id, bucket) = buckets::to_go_on(ctx, &upload.bucket_id, &upload.key)?;
     if upload.multipart {
         check_parts(&mut upload, c)?;
     }
@@ -89,7 +89,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AppendPage) -> OpResult {
     }
 
     let realm = RealmId::from_slice(&upload.realm_id)?;
-    let policy = upload.policy.unwrap_or_default();
+    default_copies::raise_upload(ctx, id, &mut upload, &bucket);
+    let mut policy = upload.policy.unwrap_or_default();
+    policy.target = policy.target.max(upload.raised_target);
     let referenced = c.referenced && ctx.feature_level()? >= RELEASE_0_4;
     let mut needs = Vec::new();
     for (place, (entry, named)) in entries.iter().zip(&c.locations).enumerate() {
@@ -109,7 +111,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AppendPage) -> OpResult {
         sealed: c.sealed.clone(),
         offset: upload.bytes,
         size,
-        target: 0,
+        target: upload.raised_target,
     };
     ctx.put::<Pages>(&(id, c.first_index), &page);
     let start = v1::PositionRow { position: u64::from(c.first_index) };

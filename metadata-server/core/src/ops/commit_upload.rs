@@ -7,6 +7,7 @@ use dfs_types::{ErrorCode, FileId};
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::Target as Wanted;
 use crate::rights::Operation;
+use crate::rows::conversions::ManifestConversions;
 use crate::rows::manifests::Manifests;
 use crate::rules::forms::{self, Check};
 use crate::rules::manifests::change_versions;
@@ -93,6 +94,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
             ..Default::default()
         };
         change_versions(ctx, id, &mut manifest, None, Some(crate::policy::reference_target(policy)));
+        // Its pages were raised, and the bucket may have gone back to the policy with which they were written.
+        if upload.raised_target != 0 {
+            ctx.put::<ManifestConversions>(&id, &v1::ManifestConversionRow { next: 0 });
+        }
         ctx.put::<Manifests>(&id, &manifest);
         ctx.count().manifests += 1;
     }

@@ -181,6 +181,7 @@ impl Cluster {
             busy: false,
             reads: 0,
             writes: 0,
+            device: 0,
         };
         query::nodes(&self.world.kv).unwrap().into_iter().map(live).collect()
     }

@@ -70,6 +70,7 @@ mod put_s3_key;
 mod put_signing_key;
 mod put_upload_link;
 mod queue_node_deficits;
+mod raise_copies;
 mod raise_epoch_floor;
 mod raise_feature_level;
 mod record_backup;
@@ -340,6 +341,9 @@ operations! {
     RenamePrefix => rename_prefix: if_folder_versioned,
     SetFolderGrant => set_folder_grant: if_new_folder_grant,
     SetMaintenance => set_maintenance: never,
+  }
+  level 11 {
+    RaiseCopies => raise_copies: never,
   }
 }
 

@@ -9,7 +9,7 @@ use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, features, feed, locks, usage, versioning};
+use crate::rules::{access_lists, default_copies, features, feed, locks, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -50,10 +50,12 @@ pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -
     if ctx.get::<Buckets>(&id)?.is_some() {
         return refuse(ErrorCode::AlreadyExists, "the bucket id is taken");
     }
+    let default = if c.default_policy { default_copies::policy(ctx)? } else { None };
     let mut row = v1::BucketRow {
         bucket_id: c.bucket_id.clone(),
         name: c.name.clone(),
-        policy: c.policy,
+        policy: default.or(c.policy),
+        default_policy: default.is_some(),
         keep_ms: c.keep_ms,
         realm: c.realm,
         owner: owner.to_vec().into(),

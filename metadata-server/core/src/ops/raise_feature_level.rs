@@ -9,7 +9,7 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rules::forms::{Check, invalid};
-use crate::rules::{features, usage};
+use crate::rules::{default_copies, features, usage};
 
 pub(super) fn check(c: &v1::RaiseFeatureLevel) -> Check {
     if c.level > 0 { Ok(()) } else { Err(invalid("a feature level of 0")) }
@@ -39,6 +39,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RaiseFeatureLevel) -> OpResult {
     if c.level == features::RELEASE_0_9 {
         row.buckets_counted_to = usage::first_bucket_to_count().into();
         row.feeds_since = ctx.position;
+    }
+    if c.level == features::RELEASE_0_11 {
+        row.default_copies = default_copies::of_nodes(ctx.kv())?;
     }
     ctx.put::<ClusterMeta>(&Field, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })

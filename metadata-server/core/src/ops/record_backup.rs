@@ -10,6 +10,7 @@ use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::backup_records::BackupRecords;
 use crate::rows::meta::Field;
+use crate::rules::features::RELEASE_0_11;
 use crate::rules::forms::{self, Check, invalid};
 
 const MAX_SCHEDULES: usize = 16;
@@ -35,7 +36,9 @@ pub(super) fn check(c: &v1::RecordBackup) -> Check {
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
     ctx.require(Operation::RecordBackup)?;
     let mut row = ctx.get::<BackupRecords>(&Field)?.unwrap_or_default();
-    let (job, now) = (c.job.clone().unwrap_or_default(), ctx.unix_ms);
+    let (mut job, now) = (c.job.clone().unwrap_or_default(), ctx.unix_ms);
+    job.device.clear();
+    job.on_source_device &= ctx.feature_level()? >= RELEASE_0_11;
     if c.event() == BackupEvent::Unscheduled {
         row.records.retain(|record| record.job().name != job.name);
     } else {

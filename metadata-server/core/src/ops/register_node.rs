@@ -10,10 +10,10 @@ use crate::rights::Operation;
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, Tail};
-use crate::rules::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_9};
+use crate::rules::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_9, RELEASE_0_11};
 use crate::rules::forms::{self, Check};
-use crate::rules::recheck;
 use crate::rules::replacement::{may_be_replaced, may_return};
+use crate::rules::{default_copies, recheck};
 
 pub(super) fn check(c: &v1::RegisterNode) -> Check {
     forms::node_id(&c.node_id)?;
@@ -88,6 +88,10 @@ fn zone(ctx: &Ctx<'_>, c: &v1::RegisterNode) -> Result<String, Fault> {
     Ok(c.zone.clone())
 }
 
+fn device(ctx: &Ctx<'_>, c: &v1::RegisterNode) -> Result<u64, Fault> {
+    Ok(if c.device == 0 || ctx.feature_level()? < RELEASE_0_11 { 0 } else { c.device })
+}
+
 /// The same data directory again, perhaps with another address, domain, zone or capacity. Its node is not down,
 /// because it talks.
 fn refresh(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, mut node: v1::NodeRow) -> OpResult {
@@ -101,6 +105,7 @@ fn refresh(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, mut node: v1::NodeRow) -> Op
     node.address = c.address.clone();
     node.domain = c.domain.clone();
     node.zone = zone(ctx, c)?;
+    node.device = device(ctx, c)?;
     node.capacity = c.capacity;
     // An operator gave it up, but it was not lost.
     node.given_up = false;
@@ -149,6 +154,7 @@ fn take_in(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, incarnation: Incarnation) ->
         address: c.address.clone(),
         domain: c.domain.clone(),
         zone: zone(ctx, c)?,
+        device: device(ctx, c)?,
         capacity: c.capacity,
         wrapped_secret: c.wrapped_secret.clone(),
         state: v1::NodeState::Up.into(),
@@ -158,6 +164,7 @@ fn take_in(ctx: &mut Ctx<'_>, c: &v1::RegisterNode, incarnation: Incarnation) ->
         ..Default::default()
     };
     ctx.put_node(&node);
+    default_copies::node_joined(ctx)?;
     Ok(v1::CommandResult { count: 1, ..Default::default() })
 }
 

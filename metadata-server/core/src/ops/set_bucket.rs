@@ -45,6 +45,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucket) -> OpResult {
     if let Some(policy) = c.policy {
         features::permit_policy(ctx, c.policy)?;
         bucket.policy = Some(policy);
+        bucket.default_policy = false;
         if ctx.feature_level()? >= RELEASE_0_2 {
             let position = ctx.position;
             ctx.put::<Conversions>(&id, &v1::ConversionRow { position, ..Default::default() });

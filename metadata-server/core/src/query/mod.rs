@@ -15,6 +15,7 @@ mod chunks;
 mod cluster;
 mod conversions;
 mod copies;
+mod default_copies;
 mod enrollment;
 mod feed;
 mod feed_retention;
@@ -88,6 +89,7 @@ pub use conversions::{
 pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
+pub use default_copies::{copies_rise_has_step, copies_rising_to};
 pub use enrollment::{
     enrolled_server, enrolled_servers, has_joined_anew, is_revoked, issuer, join_token, join_tokens,
     must_be_certifiable,
@@ -115,8 +117,8 @@ pub use master_key::{
     to_erase,
 };
 pub use nodes::{
-    NodeView, is_in_maintenance, node, node_by_incarnation, node_rows, nodes, nodes_in_cluster,
-    nodes_to_recheck, redundancy, zone_to_store,
+    NodeView, device_to_store, is_in_maintenance, node, node_by_incarnation, node_rows, nodes,
+    nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
@@ -157,6 +159,7 @@ pub use work::{
 pub mod system {
     pub use super::bucket_versions::bucket_versions;
     pub use super::buckets::{bucket_by_id, bucket_by_name};
+    pub use super::default_copies::unwritable_buckets;
     pub use super::feed::{feed, notifications_row, renamed_files};
     pub use super::files::{head, version, versions_page};
     pub use super::list::list;

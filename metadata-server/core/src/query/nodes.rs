@@ -8,7 +8,7 @@ use crate::kv::KvRead;
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::nodes::Nodes;
 use crate::rows::{self, Tail};
-use crate::rules::features::{self, RELEASE_0_9};
+use crate::rules::features::{self, RELEASE_0_9, RELEASE_0_11};
 
 /// A node, and what is counted of its present incarnation.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,6 +49,22 @@ pub fn is_in_maintenance(node: &v1::NodeRow, now: v1::Moment) -> bool {
 /// What the state would store of the zone that a node names: nothing below feature level 9.
 pub fn zone_to_store<'a>(kv: &dyn KvRead, zone: &'a str) -> Result<&'a str, DfsError> {
     Ok(if zone.is_empty() || features::level(kv)? < RELEASE_0_9 { "" } else { zone })
+}
+
+/// What the state would store of the device that a node names: nothing below feature level 11. Nodes of different domains never
+/// share one, because the operator has said that they fail apart.
+pub fn device_to_store(kv: &dyn KvRead, domain: &str, device: &str) -> Result<u64, DfsError> {
+    if device.is_empty() || features::level(kv)? < RELEASE_0_11 {
+        return Ok(0);
+    }
+    let mut hash = [0; 8];
+    blake3::Hasher::new()
+        .update(domain.as_bytes())
+        .update(b"\0")
+        .update(device.as_bytes())
+        .finalize_xof()
+        .fill(&mut hash);
+    Ok(u64::from_be_bytes(hash))
 }
 
 fn with_incarnation(kv: &dyn KvRead, row: v1::NodeRow) -> Result<NodeView, DfsError> {

@@ -9,6 +9,7 @@ pub(crate) mod buckets;
 pub(crate) mod chunks;
 pub(crate) mod clocks;
 pub(crate) mod credentials;
+pub(crate) mod default_copies;
 pub(crate) mod enrollment;
 pub(crate) mod features;
 pub(crate) mod feed;

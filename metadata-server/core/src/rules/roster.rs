@@ -21,6 +21,8 @@ pub struct Holder {
     pub address: String,
     pub domain: String,
     pub zone: String,
+    /// As in [`dfs_proto::v1::NodeRow::device`].
+    pub device: u64,
     pub state: v1::NodeState,
     /// The incarnation is the node's current one.
     pub current: bool,
@@ -85,6 +87,7 @@ fn load(kv: &dyn KvRead, number: u32) -> Result<Holder, RowError> {
         address: node.address,
         domain: node.domain,
         zone: node.zone,
+        device: node.device,
         state,
         current,
         since: row.since,

@@ -125,6 +125,7 @@ impl AutoDrain {
             zone: at.row.zone.clone(),
             free: registry.room_for_missing_copies(&at.node, now),
             capacity: at.row.capacity,
+            device: at.row.device,
         });
         let trial = DrainTrial::new(at.row.incarnation_number, targets.collect());
         Some(DryRun { at, trial, after: None })

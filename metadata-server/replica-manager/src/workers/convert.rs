@@ -1,4 +1,4 @@
-//! Gives stored files the number of copies that their bucket says now, after `bucket set --copies`.
+//! Gives stored files the number of copies that their bucket says now, after `bucket set --copies` or a rise of the default.
 //!
 //! Two lists in the state say what is left to do: buckets whose files are to be walked over, and manifests whose
 //! chunks are to be referenced at another number. So a new leader goes on where the last one stopped, except that it
@@ -94,6 +94,11 @@ impl Convert {
 impl Work for Convert {
     async fn step(&mut self) -> Result<Next, DfsError> {
         let view = self.manager.view()?;
+        if query::copies_rise_has_step(&view)? {
+            drop(view);
+            self.manager.propose(Kind::RaiseCopies(v1::RaiseCopies {})).await?;
+            return Ok(Next::Now);
+        }
         // The chunks of the files walked over come first: so the list of manifests stays short, and a conversion is
         // not called done while some are left.
         if let Some(chunks) = query::references_to_convert(&view)? {

@@ -163,6 +163,7 @@ pub(super) fn live_nodes(
             capacity: life.map_or(at.row.capacity, |life| life.capacity),
             reads,
             writes,
+            device: at.row.device,
         }
     });
     let live: Vec<LiveNode> = live.collect();

@@ -1,6 +1,6 @@
 //! Balance over failure domains. A chunk may have its copies in fewer domains than it could, because a domain was down
 //! when the chunk was written or repaired, or because it joined later. Such a chunk gets one more copy in a new domain,
-//! and then loses one of those that share a domain. Zones are treated like domains.
+//! and then loses one of those that share a domain. Zones and devices are treated like domains.
 //!
 //! The pass over all chunks (`census.rs`) marks them, when the set of domains with live nodes has changed and once in an inventory
 //! interval. This worker is slow, and it waits while any chunk lacks copies, because that is more urgent.
@@ -10,7 +10,7 @@ use dfs_types::DfsError;
 use metadata_core::query::{self, ChunkView};
 use metadata_core::repair;
 use metadata_core::rows::{ChunkKey, deficits::LEAVING};
-use metadata_core::spread::{Spread, lacks_zones};
+use metadata_core::spread::{Spread, lacks_devices, lacks_zones};
 use tokio::time::Instant;
 
 use super::copying::{Failures, nodes_to_ask};
@@ -33,7 +33,7 @@ pub(super) fn writable_domains(manager: &ReplicaManager, table: &NodeTable) -> S
 }
 
 pub(super) fn is_crowded(chunk: &ChunkView, domains: &Spread) -> bool {
-    repair::crowded(chunk, domains.domains()) || lacks_zones(chunk, domains)
+    repair::crowded(chunk, domains.domains()) || lacks_zones(chunk, domains) || lacks_devices(chunk, domains)
 }
 
 /// Whether something lacks copies, or what counts is changing.
@@ -65,6 +65,8 @@ impl DomainBalance {
         let added: Vec<ChunkKey> = outcome.listed.iter().map(|order| order.chunk).collect();
         crate::telemetry::copies_spread(added.len());
         shed_surplus(&self.mover.manager, &added).await?;
+        // Three replicas of one machine need two moves when two machines join at once.
+        self.marked.mark(crowded.iter().filter(|chunk| chunk.stripe.is_none() && added.contains(&chunk.key)));
         Ok(outcome.deferred.first().map(|order| order.chunk))
     }
 }

@@ -40,6 +40,7 @@ fn message(
         bucket_id: row.bucket_id.clone(),
         name: row.name.clone(),
         policy: row.policy,
+        default_policy: row.default_policy,
         keep_ms: row.keep_ms,
         realm: row.realm,
         owner: row.owner.clone(),
@@ -117,6 +118,7 @@ impl Session {
             bucket_id: id.to_vec().into(),
             name: name.to_string(),
             policy: Some(wanted),
+            default_policy: policy::is_unnamed(request.policy.as_ref()),
             keep_ms: request.keep_ms.unwrap_or(DEFAULT_KEEP_MS),
             realm: realm.into(),
             wrapped_kek: self.parts().keyring.wrap_bucket_kek(&id, &kek).into(),
@@ -226,7 +228,10 @@ impl Session {
                 ..message(&view, self.viewer()?, &bucket, view.position().0)?
             });
         }
-        let wanted = request.policy.map(|given| policy::complete(Some(&given), &before)).transpose()?;
+        // An empty policy changes nothing, so it must not stop the default from rising.
+        let named_policy =
+            request.policy.filter(|given| !(bucket.default_policy && policy::is_unnamed(Some(given))));
+        let wanted = named_policy.map(|given| policy::complete(Some(&given), &before)).transpose()?;
         let recoded = wanted.filter(|wanted| wanted.erasure() != before.erasure());
         let estimate = recoded.map(|wanted| self.estimate(&view, Some(&bucket), wanted)).transpose()?;
         let kind = Kind::SetBucket(v1::SetBucket {

@@ -93,6 +93,7 @@ mod tests {
             zone: String::new(),
             free,
             capacity: 1 << 40,
+            device: 0,
         };
         let all = [("a1", 1 << 39), ("a2", 1 << 39), ("a3", 1 << 39), ("b1", 1 << 30)]
             .map(|(name, free)| candidate(name, free));

@@ -309,7 +309,14 @@ impl Session {
         let planned = planned.get(&at.node).copied().unwrap_or(0);
         let free = registry.plannable(&at.node, user, self.operations.now()).saturating_sub(planned);
         let (node, domain, zone) = (at.node.clone(), at.row.domain.clone(), at.row.zone.clone());
-        (free >= bytes).then_some(Candidate { node, domain, zone, free, capacity: life.capacity })
+        (free >= bytes).then_some(Candidate {
+            node,
+            domain,
+            zone,
+            device: at.row.device,
+            free,
+            capacity: life.capacity,
+        })
     }
 
     /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,

@@ -169,7 +169,14 @@ impl Session {
         let upload = self.upload_id_of(&request.mutation)?;
         let (realm, wanted, own_policy) = match &whole {
             Some((id, whole)) => {
-                (self.realm_for_part(*id, whole, upload)?, whole.policy.unwrap_or_default(), whole.own_policy)
+                // The default may have risen since the whole began.
+                let [begun, now] = [whole.policy, bucket.policy].map(Option::unwrap_or_default);
+                let has_risen = bucket.default_policy && !whole.own_policy && now.target > begun.target;
+                (
+                    self.realm_for_part(*id, whole, upload)?,
+                    if has_risen { now } else { begun },
+                    whole.own_policy,
+                )
             }
             None => (
                 self.realm_for(&view, &bucket, upload)?,

@@ -1,0 +1,36 @@
+//! A rise of the default number of copies, and buckets whose policy asks for more nodes than there are.
+
+use dfs_proto::v1;
+use dfs_types::DfsError;
+use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_TARGET};
+
+use crate::kv::KvRead;
+use crate::rows;
+use crate::rows::buckets::Buckets;
+use crate::rules::default_copies::are_copies_made;
+
+/// The number of copies that stored files are getting; 0 without a rise.
+pub fn copies_rising_to(cluster: &v1::ClusterRow) -> u32 {
+    if cluster.copies_rise.is_some() { cluster.default_copies } else { 0 }
+}
+
+/// Whether RaiseCopies would change anything now.
+pub fn copies_rise_has_step(kv: &dyn KvRead) -> Result<bool, DfsError> {
+    let Some(v1::ClusterRow { copies_rise: Some(rise), default_copies, .. }) = super::cluster(kv)? else {
+        return Ok(false);
+    };
+    Ok(!rise.uploads_done || are_copies_made(kv, default_copies)?)
+}
+
+/// Name and `min_ack` of the buckets for which so many nodes are too few. It examines as many rows as one listing does.
+pub fn unwritable_buckets(kv: &dyn KvRead, nodes: usize) -> Result<Vec<(String, u32)>, DfsError> {
+    if nodes >= MAX_TARGET as usize {
+        return Ok(Vec::new());
+    }
+    let buckets = rows::scan_each::<Buckets>(kv, &(), None, MAX_LIST_ROWS_EXAMINED as usize)?;
+    let needs = buckets
+        .into_iter()
+        .filter_map(|(_, row)| row.ok())
+        .map(|row| (row.name, row.policy.unwrap_or_default().min_ack));
+    Ok(needs.filter(|(_, min_ack)| *min_ack as usize > nodes).collect())
+}
