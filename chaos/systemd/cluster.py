@@ -69,8 +69,9 @@ class Cluster:
     def await_findings(self, *expected):
         def are_shown():
             found = self.json("cluster status")["findings"]
-            # That one depends on the devices of the host, which the containers share.
-            assert {finding["code"] for finding in found} - {"no_fault_tolerance"} == set(expected), found
+            # These depend on the devices of the host, which the containers share.
+            of_host = {"no_fault_tolerance", "backup_same_device"}
+            assert {finding["code"] for finding in found} - of_host == set(expected), found
 
         until(f"the findings {expected}", are_shown)
 

@@ -1,8 +1,11 @@
 //! Backups that are missing, old or failed, and a recovery kit that does not open the cluster.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1;
 
 use crate::Finding;
+use crate::machines::host_of;
 use crate::text::time;
 
 const HOUR_MS: u64 = 3_600_000;
@@ -20,6 +23,7 @@ pub fn findings(status: &v1::ClusterStatusResponse, now_ms: u64) -> Vec<Finding>
     for record in &backups.records {
         found.extend(failed(record, now_ms).or_else(|| old(record, now_ms)));
     }
+    found.extend(same_device(status));
     found.extend(kit(backups, now_ms));
     found
 }
@@ -34,6 +38,24 @@ fn missing(records: &[v1::BackupRecord]) -> Option<Finding> {
     };
     let remedy = "schedule one with `dfsctl cluster backup-schedule add`, or give `--every` to the `dfsctl cluster backup` of your cron job";
     Some(Finding::warning("backup_missing", message, remedy))
+}
+
+/// The records of backups that outlive the device of the metadata. One of content has the metadata too.
+pub(crate) fn elsewhere(status: &v1::ClusterStatusResponse) -> impl Iterator<Item = &v1::BackupRecord> {
+    status.backups.iter().flat_map(|backups| &backups.records).filter(|record| !record.job().on_source_device)
+}
+
+/// Not beside a schedule that goes elsewhere, and not once other machines have the metadata.
+fn same_device(status: &v1::ClusterStatusResponse) -> Option<Finding> {
+    let record = status.backups.as_ref()?.records.iter().find(|record| record.job().on_source_device)?;
+    let voters = status.members.iter().filter(|member| member.voter);
+    let hosts: BTreeSet<String> = voters.map(|member| host_of(&member.address)).collect();
+    (hosts.len() <= 1 && !elsewhere(status).any(v1::BackupRecord::is_scheduled)).then(|| {
+        let message = format!("{} is on the same device as the metadata, and would be lost with it", subject(record));
+        let remedy = "back up to another disk or machine: `dfsctl cluster backup-schedule add`, or `dfsctl cluster backup DIR \
+                      --every PERIOD` in a cron job";
+        Finding::warning("backup_same_device", message, remedy)
+    })
 }
 
 fn failed(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
@@ -157,6 +179,20 @@ mod tests {
         let backups = v1::BackupStatus { records: vec![by_hand], ..daily() };
         assert_eq!(codes(&backups, 1), [("backup_missing", Warning), ("backup_failed", Warning)]);
         assert_eq!(codes(&backups, 200), [("backup_missing", Warning)]);
+    }
+
+    #[test]
+    fn a_backup_beside_its_source_is_a_warning_until_a_schedule_goes_elsewhere() {
+        let mut backups = daily();
+        backups.records[0].job.as_mut().unwrap().on_source_device = true;
+        assert_eq!(codes(&backups, 1), [("backup_same_device", Warning)]);
+        let grown = v1::ClusterStatusResponse {
+            backups: Some(backups.clone()),
+            ..crate::machines::tests::joined(&["a", "b", "c"])
+        };
+        assert_eq!(findings(&grown, HOUR_MS), []);
+        backups.records.extend(daily().records);
+        assert_eq!(codes(&backups, 1), []);
     }
 
     #[test]

@@ -9,14 +9,17 @@ pub mod text;
 
 mod certificates;
 mod cluster;
+mod copies;
 mod finding;
 mod repair;
 mod report;
 mod servers;
+mod single_failures;
 mod survival;
 mod versions;
 
 pub use certificates::RECOVERY_KIT;
+pub use copies::writable_nodes;
 pub use finding::{Finding, Severity};
 pub use ok_to_stop::ok_to_stop;
 pub use repair::RepairActivity;

@@ -19,6 +19,7 @@ pub fn ok_to_stop(status: &v1::ClusterStatusResponse, servers: &[String]) -> Vec
         status.nodes.iter().filter(|node| node.is_alive).partition(|node| servers.contains(&node.node_id));
     if !stopping.is_empty() {
         found.extend(starting(&staying));
+        found.extend(crate::copies::rising(status));
         found.extend(reads(status, &stopping));
         found.extend(writes(status, &stopping, &staying));
     }

@@ -1,19 +1,25 @@
 //! All findings of a cluster, as one caller may see them.
 
+use std::collections::BTreeMap;
+
 use dfs_proto::v1;
 
 use crate::{
-    Finding, HostNames, RepairActivity, backups, certificates, cluster, maintenance, repair, servers,
-    survival, versions,
+    Finding, HostNames, RepairActivity, backups, certificates, cluster, copies, maintenance, repair, servers,
+    single_failures, survival, versions,
 };
 
-/// What findings need beside the status. Only administrators may see the last four.
+/// What findings need beside the status. Only administrators may see the last five.
 #[derive(Default)]
 pub struct HealthFacts {
     /// Why a rotation of the master key cannot go on; empty if it can, or none runs.
     pub rotation_trouble: String,
     pub host_names: HostNames,
+    /// By name, of the members that have named one.
+    pub member_devices: BTreeMap<String, String>,
     pub repair: RepairActivity,
+    /// Name and `min_ack` of the buckets that need more than the [`crate::writable_nodes`].
+    pub unwritable_buckets: Vec<(String, u32)>,
     pub certificates: Vec<v1::CertificateInfo>,
     pub enrollment: v1::EnrollmentStatus,
     pub workers: Vec<v1::ServerWorkers>,
@@ -36,11 +42,14 @@ pub fn evaluate(
 ) -> v1::HealthReport {
     let mut found = servers::findings(status);
     found.extend(cluster::findings(status));
+    found.extend(copies::rising(status));
     let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
+    restricted.extend(copies::unwritable(status, &facts.unwritable_buckets));
     restricted.extend(cluster::of_workers(&facts.workers));
     restricted.extend(certificates::of_enrollment(&facts.enrollment));
     if !facts.read_error.is_empty() {
-        let message = format!("certificates, keys or workers could not be checked: {}", facts.read_error);
+        let message =
+            format!("certificates, keys, buckets or workers could not be checked: {}", facts.read_error);
         restricted.push(Finding::problem(
             "check_incomplete",
             message,
@@ -52,7 +61,7 @@ pub fn evaluate(
         Audience::Observer => found.extend(restricted.into_iter().map(concealed)),
     }
     found.extend(cluster::of_rotation(&facts.rotation_trouble));
-    found.extend(survival::findings(status, &facts.host_names));
+    found.extend(single_failures::findings(status, facts));
     found.extend(backups::findings(status, now_ms));
     found.extend(maintenance::findings(status, now_ms));
     found.extend(versions::findings(status));
@@ -60,7 +69,7 @@ pub fn evaluate(
     v1::HealthReport {
         findings: found.into_iter().map(v1::HealthFinding::from).collect(),
         repair: repair::reasons(status, facts.repair).into_iter().map(v1::HealthFinding::from).collect(),
-        failures_survived: survival::failures_survived(status, &facts.host_names),
+        failures_survived: survival::failures_survived(status, facts),
     }
 }
 
@@ -98,8 +107,8 @@ mod tests {
         for (machines, chunk_disks, causes) in [
             (&["a", "b", "c"][..], 2, &[""; 0][..]),
             (&["a", "b", "c"][..], 0, &[chunks][..]),
-            (&["a"][..], 2, &[metadata][..]),
-            (&["a"][..], 0, &[chunks, metadata][..]),
+            (&["a", "b"][..], 2, &[metadata][..]),
+            (&["a", "b"][..], 0, &[chunks, metadata][..]),
         ] {
             let mut status = crate::machines::tests::joined(machines);
             status.fault_tolerance.as_mut().unwrap().disks = chunk_disks;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use dfs_proto::v1;
 
-use crate::Finding;
+use crate::HealthFacts;
 
 /// The machine of each server that has named one, by the server's name.
 pub type HostNames = BTreeMap<String, String>;
@@ -13,9 +13,9 @@ pub type HostNames = BTreeMap<String, String>;
 /// None while chunks are stored that the leader has not counted.
 pub(crate) fn failures_survived(
     status: &v1::ClusterStatusResponse,
-    host_names: &HostNames,
+    facts: &HealthFacts,
 ) -> Option<v1::FailuresSurvived> {
-    let quorum = quorum_survives(status, host_names);
+    let quorum = quorum_survives(status, facts);
     match &status.fault_tolerance {
         Some(chunks) => Some(v1::FailuresSurvived {
             disks: quorum.disks.min(chunks.disks),
@@ -28,29 +28,12 @@ pub(crate) fn failures_survived(
     }
 }
 
-/// Only warnings, because a cluster on one machine, or a bucket with one copy, can be what the operator wants.
-pub(crate) fn findings(status: &v1::ClusterStatusResponse, host_names: &HostNames) -> Vec<Finding> {
-    let mut found = Vec::new();
-    if status.fault_tolerance.as_ref().is_some_and(|chunks| chunks.disks == 0) {
-        found.push(Finding::warning(
-            "no_fault_tolerance",
-            "the loss of one disk makes files unreadable: some chunks have no spare copy on another disk",
-            "run chunk servers on separate disks, start those that are down, and give each bucket two or more copies: \
-             `dfsctl bucket set BUCKET --copies 3`",
-        ));
-    }
-    if quorum_survives(status, host_names).disks == 0 {
-        found.push(Finding::warning(
-            "no_fault_tolerance",
-            "the loss of one disk stops the metadata service: its quorum depends on one machine",
-            "run three metadata servers on three machines, and start those that are down",
-        ));
-    }
-    found
-}
-
 /// The figures of the members alone.
-fn quorum_survives(status: &v1::ClusterStatusResponse, host_names: &HostNames) -> v1::FailuresSurvived {
+pub(crate) fn quorum_survives(
+    status: &v1::ClusterStatusResponse,
+    facts: &HealthFacts,
+) -> v1::FailuresSurvived {
+    let host_names = &facts.host_names;
     let voters = status.members.iter().filter(|member| member.voter);
     let running: Vec<&v1::Member> = voters.clone().filter(|member| member.reachable).collect();
     let spare = running.len().saturating_sub(voters.count() / 2 + 1);
@@ -79,11 +62,14 @@ fn quorum_survives(status: &v1::ClusterStatusResponse, host_names: &HostNames) -
     );
     let by_zone =
         groups_within(running.iter().map(|member| neighbour(member).map(|node| node.zone.as_str())), spare);
-    // Members on one machine may share a disk.
+    let by_device = groups_within(
+        running.iter().map(|member| facts.member_devices.get(&member.name).map(String::as_str)),
+        spare,
+    );
     let by_machine = by_address.min(by_name);
 
     v1::FailuresSurvived {
-        disks: by_machine,
+        disks: by_machine.max(by_device),
         machines: by_machine.min(by_domain),
         zones: nodes().any(|node| !node.zone.is_empty()).then_some(by_zone),
         metadata_servers: spare as u32,
@@ -141,7 +127,8 @@ mod tests {
     fn figures(
         (status, host_names): &(v1::ClusterStatusResponse, HostNames),
     ) -> (u32, u32, Option<u32>, u32) {
-        let survived = failures_survived(status, host_names).unwrap();
+        let facts = HealthFacts { host_names: host_names.clone(), ..Default::default() };
+        let survived = failures_survived(status, &facts).unwrap();
         (survived.disks, survived.machines, survived.zones, survived.metadata_servers)
     }
 
@@ -169,6 +156,6 @@ mod tests {
         three.0.members[0].reachable = false;
         assert_eq!(figures(&three), (0, 0, Some(0), 0));
         three.0.fault_tolerance = None;
-        assert_eq!(failures_survived(&three.0, &three.1), None);
+        assert_eq!(failures_survived(&three.0, &HealthFacts::default()), None);
     }
 }

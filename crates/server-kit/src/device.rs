@@ -18,9 +18,11 @@ pub struct Backing {
     pub file_system: String,
 }
 
-/// Blocks on the disk.
+/// Of a directory that does not exist yet, that of the nearest one above it. Blocks on the disk.
 pub fn backing_of(data_dir: &Path) -> Backing {
     let find = || {
+        let full = std::path::absolute(data_dir).ok()?;
+        let data_dir = full.ancestors().find(|folder| folder.exists())?;
         let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
         let (boot, file_system) = (boot_id.get(..13)?, mounts::file_system_of(data_dir)?);
         let disk = whole_disk(&Path::new("/sys/dev/block").join(&file_system));
@@ -57,6 +59,7 @@ mod tests {
         let [first, second] = folders.each_ref().map(|folder| backing_of(folder.path()));
         assert!(!first.device.is_empty());
         assert_eq!(first, second);
+        assert_eq!(first, backing_of(&folders[0].path().join("not/yet")));
         assert_ne!(first, backing_of(Path::new("/proc")));
     }
 

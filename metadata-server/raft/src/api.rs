@@ -60,6 +60,8 @@ pub struct MemberStatus {
     pub program_replaced: bool,
     /// Its host name or Kubernetes node; empty if that is not known.
     pub machine: String,
+    /// The device of its data directory; empty if that is not known.
+    pub device: String,
     /// Its master keys and what it has erased, if it answered.
     pub keys: Option<v1::ServerKeys>,
 }

@@ -22,6 +22,7 @@ mod folder_grants;
 mod follower_reads;
 mod gateway;
 mod grantee_names;
+mod growth;
 mod health;
 mod heartbeats;
 mod history;

@@ -203,6 +203,10 @@ impl Membership {
                         true => server_kit::program_file::is_replaced(),
                         false => answered.is_some_and(|answer| answer.program_replaced),
                     },
+                    device: match own {
+                        true => self.greeter.space.device().to_owned(),
+                        false => answered.map(|answer| answer.device.clone()).unwrap_or_default(),
+                    },
                     machine: match own {
                         true => server_kit::machine::name().unwrap_or_default(),
                         false => answered.map(|answer| answer.machine.clone()).unwrap_or_default(),

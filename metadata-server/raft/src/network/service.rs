@@ -416,6 +416,7 @@ impl RaftRpc for RaftService {
             mark: local.greeter.rollback_guard.acknowledged().to_bytes().into(),
             remembered: local.remembered(caller).map_or_else(Vec::new, Acknowledged::to_bytes).into(),
             disk: local.space.room(),
+            device: local.space.device().to_owned(),
             feature_level: local.feature_level,
             caller_is_no_member,
             inconsistencies: local.state.inconsistencies(),

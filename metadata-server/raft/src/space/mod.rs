@@ -38,6 +38,7 @@ const NO_ROOM: &str = "No space left on device";
 
 pub struct Space {
     volume: Option<Box<dyn Volume>>,
+    device: String,
     settings: SpaceSettings,
     seen: Mutex<Option<v1::DiskRoom>>,
     full: AtomicBool,
@@ -77,7 +78,9 @@ pub fn refusal(name: &str, room: &v1::DiskRoom) -> DfsError {
 impl Space {
     /// Watches the data directory.
     pub fn of(data_dir: impl Into<PathBuf>, settings: SpaceSettings) -> Self {
-        Self::on(Box::new(DataDir::new(data_dir)), settings)
+        let data_dir = data_dir.into();
+        let device = server_kit::device::backing_of(&data_dir).device;
+        Self { device, ..Self::on(Box::new(DataDir::new(data_dir)), settings) }
     }
 
     pub fn on(volume: Box<dyn Volume>, settings: SpaceSettings) -> Self {
@@ -88,6 +91,7 @@ impl Space {
     pub fn unwatched() -> Self {
         Self {
             volume: None,
+            device: String::new(),
             settings: SpaceSettings::default(),
             seen: Mutex::default(),
             full: AtomicBool::new(false),
@@ -99,6 +103,11 @@ impl Space {
     /// What was seen last, of the disk with the least room above its reserve.
     pub fn room(&self) -> Option<v1::DiskRoom> {
         *self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The device of the data directory; empty if it is not known.
+    pub fn device(&self) -> &str {
+        &self.device
     }
 
     /// This server may take no entry.

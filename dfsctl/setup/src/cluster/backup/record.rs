@@ -47,6 +47,8 @@ pub(super) fn job(target: &Path, content: bool, period_ms: Option<u64>, name: Op
         content,
         target: bounded(&full_target(target)),
         machine: this_machine(),
+        device: if content { String::new() } else { server_kit::device::backing_of(target).device },
+        on_source_device: false,
     };
     if period_ms.is_some() {
         job.name = name.unwrap_or(job.kind()).to_owned();

@@ -15,7 +15,15 @@ impl Session {
         &self,
         request: v1::RecordBackupRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
-        let v1::RecordBackupRequest { mutation, backup_job: job, event, error } = request;
+        let v1::RecordBackupRequest { mutation, backup_job: mut job, event, error } = request;
+        if let Some(job) = &mut job {
+            // The name of a device holds only until its machine boots again, so the verdict is stored.
+            let device = std::mem::take(&mut job.device);
+            job.on_source_device = !device.is_empty() && {
+                let members = self.parts().consensus.members().await;
+                members.iter().filter(|member| member.voter).all(|member| member.device == device)
+            };
+        }
         let kind = Kind::RecordBackup(v1::RecordBackup { job, event, error });
         Ok(v1::CommitPosition { position: self.propose(&mutation, kind).await?.position })
     }

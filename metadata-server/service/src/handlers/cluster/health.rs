@@ -1,5 +1,6 @@
 //! The findings in the status. `cluster-health` decides them, and this collects what they need beside the status.
 
+use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
 use cluster_health::{Audience, HealthFacts, HostNames, RepairActivity};
@@ -17,6 +18,7 @@ pub(super) struct HealthNotes {
     /// Only workers that have failed.
     workers: Vec<v1::ServerWorkers>,
     member_hosts: HostNames,
+    member_devices: BTreeMap<String, String>,
 }
 
 impl Operations {
@@ -34,8 +36,14 @@ impl Operations {
     }
 
     /// Host names are not in the status, which every user may see.
-    pub(super) fn note_member_hosts(&self, hosts: impl Iterator<Item = (String, String)>) {
-        self.health_notes().member_hosts = hosts.filter(|(_, host)| !host.is_empty()).collect();
+    pub(super) fn note_member_sites(
+        &self,
+        hosts: impl Iterator<Item = (String, String)>,
+        devices: impl Iterator<Item = (String, String)>,
+    ) {
+        let mut notes = self.health_notes();
+        notes.member_devices = devices.filter(|(_, device)| !device.is_empty()).collect();
+        notes.member_hosts = hosts.filter(|(_, host)| !host.is_empty()).collect();
     }
 
     fn health_notes(&self) -> MutexGuard<'_, HealthNotes> {
@@ -51,6 +59,7 @@ impl Session {
             HealthFacts {
                 workers: notes.workers.clone(),
                 host_names: notes.member_hosts.clone(),
+                member_devices: notes.member_devices.clone(),
                 ..Default::default()
             }
         };
@@ -67,6 +76,11 @@ impl Session {
         if let Err(error) = Session::of_cluster(&self.operations, self.deadline).read_facts(&mut facts).await
         {
             facts.read_error = error.message;
+        }
+        let nodes = cluster_health::writable_nodes(status);
+        match self.scan(move |session| query::system::unwritable_buckets(&session.local()?, nodes)).await {
+            Ok(buckets) => facts.unwritable_buckets = buckets,
+            Err(error) => facts.read_error = error.message,
         }
         let audience = if self.may_administer().is_ok() { Audience::Admin } else { Audience::Observer };
         cluster_health::evaluate(status, &facts, audience, self.operations.unix_millis())

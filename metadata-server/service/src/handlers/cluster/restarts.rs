@@ -146,6 +146,7 @@ impl Operations {
         };
         let deficits = query::deficit_totals(kv, MAX_DEFICITS_LOOKED_AT)?;
         let status = v1::ClusterStatusResponse {
+            copies_rising_to: query::copies_rising_to(&cluster),
             cluster_id: cluster.cluster_id,
             feature_level: cluster.feature_level,
             nodes,

@@ -32,7 +32,8 @@ impl Operations {
     pub(super) async fn members_message(&self) -> Vec<v1::Member> {
         let members = self.parts.consensus.members().await;
         let hosts = members.iter().map(|status| (status.member.name.clone(), status.machine.clone()));
-        self.note_member_hosts(hosts);
+        let devices = members.iter().map(|status| (status.member.name.clone(), status.device.clone()));
+        self.note_member_sites(hosts, devices);
         members
             .into_iter()
             .map(|status| v1::Member {
@@ -107,6 +108,7 @@ impl Session {
         let recovery = query::open_recovery(&view)?;
         let status = v1::ClusterStatusResponse {
             health: None,
+            copies_rising_to: query::copies_rising_to(&cluster),
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
             term: raft.term,
