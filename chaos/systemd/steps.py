@@ -7,6 +7,7 @@ from pathlib import Path
 
 import disaster
 import mounting
+import one_machine
 import upkeep
 from cluster import Cluster
 from machines import Site
@@ -14,7 +15,7 @@ from machines import Site
 
 def main(folder, seed, *steps):
     cluster = Cluster(Site(Path(folder)), int(seed))
-    functions = vars(upkeep) | vars(mounting) | vars(disaster)
+    functions = vars(one_machine) | vars(upkeep) | vars(mounting) | vars(disaster)
     for step in steps:
         started = time.monotonic()
         try:

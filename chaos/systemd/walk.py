@@ -9,7 +9,7 @@
   walk.py --keep /tmp/w --reinstall          packs the programs again, installs them and restarts the servers
   walk.py --keep /tmp/w --remove
 
-set-up and former-set-up begin with new machines, so a run can start at either. total-loss can be repeated.
+serve, set-up and former-set-up begin with new machines, so a run can start there. total-loss can be repeated.
 FOLDER/transcript has every command with its output.
 """
 
@@ -28,7 +28,7 @@ from machines import PATH, Machine, Site, check_host, lack  # noqa: E402
 from manual import TOP  # noqa: E402
 
 STEPS = [
-    *["set-up", "mount", "clients", "reboot", "disk-add", "disk-replace", "shared-device", "dead-machine"],
+    *["serve", "set-up", "mount", "clients", "reboot", "disk-add", "disk-replace", "shared-device", "dead-machine"],
     *["package", "own-certificate", "former-set-up", "upgrade", "backups", "total-loss", "renewal"],
 ]
 SIGNALS = [signal.SIGINT, signal.SIGTERM, signal.SIGHUP]

@@ -1,0 +1,27 @@
+"""The unit dfs-serve on three disks, as docs/operations/one-machine.md sets it up."""
+
+import manual
+from cluster import DISKS
+from machines import until
+
+AS_DFS = "runuser -u dfs -- "
+
+
+def serve(cluster):
+    cluster.new_machines("a", "current")
+    machine = cluster.a
+    for disk, name in zip(DISKS["a"], "abc", strict=True):
+        machine.attach(disk, f"/mnt/{name}")
+    lines = "\n".join(manual.block("operations/one-machine.md", "enable --now dfs-serve"))
+    said = machine.run(lines.replace("sudo -u dfs ", AS_DFS).replace("sudo ", "")).text
+    assert "/mnt/a/metadata/s3.env" in said, said
+    machine.run(f"seq 1000000 | {AS_DFS}dfsctl put - dfs://photos/numbers")
+    machine.run("systemctl reload dfs-serve")
+    until("a healthy server", lambda: machine.run(f"{AS_DFS}dfsctl cluster check"))
+    machine.run("systemctl stop dfs-serve")
+    ended = machine.run("systemctl show -p Result -p NRestarts dfs-serve").stdout
+    assert sorted(ended.split()) == ["NRestarts=0", "Result=success"], ended
+
+    machine.power_off()
+    machine.boot()
+    machine.run(f"{AS_DFS}dfsctl cat dfs://photos/numbers | cmp - <(seq 1000000)")
