@@ -12,6 +12,8 @@ CURL = ["curl", "--silent", "--show-error", "--fail", "--noproxy", "*", "--cacer
 JSON = ["dfsctl", "--output", "json"]
 # Exit codes of dfsctl, and that of curl for an HTTP error.
 NOT_FOUND, DENIED, HTTP_ERROR = 3, 5, 22
+# In the cluster's folder: what `dfsctl share --upload` has printed.
+UPLOAD_LINK = "upload-link.json"
 
 
 def content(label: str, length: int) -> bytes:
@@ -192,6 +194,48 @@ class Contents:
         self.dfsctl("mv", "dfs://files/draft", "dfs://files/final")
         self.expect("dfs://files/final", b"draft")
         self.show("stat", "--versions", "dfs://files/final")
+
+    def shared_folders(self) -> None:
+        """Folder grants, of which one has followed an atomic rename, and an upload link with one of its two files."""
+        self.dfsctl("bucket", "create", "team")
+        self.dfsctl("user", "add", "bob+guest", "--key-file=bob.key")
+        bob, ann = self.config_of("bob"), "--config=ann.toml"
+        for key in ["before/a", "before/deep/b", "all/a", "private/a"]:
+            self.put(f"dfs://team/{key}", key.encode())
+        self.dfsctl("share", "grant", "dfs://team/before/", "bob+guest", "--read")
+        self.dfsctl("mv", "-r", "dfs://team/before/", "dfs://team/after/")
+        self.expect("dfs://team/after/deep/b", b"before/deep/b", bob)
+        self.show(bob, "rm", "dfs://team/after/a", code=DENIED)
+        self.dfsctl("share", "grant", "dfs://team/all/", "authenticated", "--read")
+        self.expect("dfs://team/all/a", b"all/a", bob)
+        self.dfsctl("share", "grant", "dfs://team/edited/", "editors", "--edit")
+        self.expect("dfs://team/edited/a", b"first", ann, self.put("dfs://team/edited/a", b"first", ann))
+        self.put("dfs://team/edited/a", b"second", ann)
+        self.show(ann, "stat", "--versions", "dfs://team/edited/a")
+        self.show(ann, "rm", "--purge", "dfs://team/edited/a", code=DENIED)
+        self.dfsctl("share", "grant", "dfs://team/private/", "bob+guest", "--write")
+        self.dfsctl("share", "revoke", "dfs://team/private/", "bob+guest")
+        self.show(bob, "stat", "dfs://team/private/a", code=NOT_FOUND)
+        self.show(bob, "ls")
+        self.show("share", "grants", "dfs://team/")
+
+        link = self.dfsctl("share", "dfs://team/inbox/", "--upload", "--max-files=2", "--expires=never")
+        (self.programs.cluster / UPLOAD_LINK).write_text(json.dumps(link))
+        data = content("uploaded", 17_000)
+        self.programs.output(*CURL, "-X", "PUT", "--data-binary", "@-", f"{link['url']}/first", stdin=data)
+        self.expect("dfs://team/inbox/first", data)
+        self.reads.append(([*CURL, f"{link['url']}/first"], HTTP_ERROR))
+
+    def of_level_10(self) -> None:
+        """An invitation, a key that may edit, a maintenance that is over, and the records of the kit and a backup."""
+        self.dfsctl("user", "invite", "cleo", "--new", "--home-bucket", "--console=https://console.example.com")
+        self.show("user", "show", "cleo")
+        self.dfsctl("apikey", "create", "editor", "--bucket=files", "--edit", "--key-file=editor.key")
+        self.show(self.config_of("editor"), "stat", "--versions", "dfs://files/changed")
+        self.dfsctl("machine", "maintenance", "n2", "--for=1s", "--force")
+        self.dfsctl("pki", "check-kit", ".")
+        self.dfsctl("cluster", "backup", "backup")
+        self.show("cluster", "backup-schedule", "ls")
 
     def responses(self) -> list[dict[str, Any]]:
         """Runs all reads, and checks them against what was written."""

@@ -16,12 +16,14 @@ class Programs:
     folder: Path
     # The folder of a `dfsctl dev` cluster. Commands run in it, so they can name its files by relative paths.
     cluster: Path
+    # dfsctl's state folder. None: each call has its own, so no login outlives it.
+    state: Path | None = None
 
     def run(self, *words: str, stdin: bytes = b"") -> subprocess.CompletedProcess[bytes]:
-        """Runs a program of the release, or curl. Each call has its own state folder, so no login outlives it."""
+        """Runs a program of the release, or curl."""
         program = words[0] if words[0] == "curl" else str(self.folder / words[0])
         with tempfile.TemporaryDirectory() as state:
-            own = {"DFSCTL_CONFIG": str(self.cluster / "dfsctl.toml"), "XDG_STATE_HOME": state}
+            own = {"DFSCTL_CONFIG": str(self.cluster / "dfsctl.toml"), "XDG_STATE_HOME": str(self.state or state)}
             return subprocess.run(
                 [program, *words[1:]],
                 input=stdin,

@@ -17,6 +17,7 @@ import tempfile
 from pathlib import Path
 
 import interface
+import unfinished
 from contents import Contents
 from programs import Programs
 
@@ -63,8 +64,14 @@ def record(programs: Programs, sources: Path, first_port: int, target: Path) -> 
             if server["role"] == "gateway":
                 contents.access()
                 contents.through_gateway(server)
-                if programs.dfsctl("cluster", "feature-level")["feature_level"] >= 9:
+                level = programs.dfsctl("cluster", "feature-level")["feature_level"]
+                if level >= 9:
                     contents.of_level_9(server)
+                if level >= 10:
+                    contents.shared_folders()
+                    contents.of_level_10()
+                    unfinished.leave_spool(programs)
+                    contents.show("ls", "-r", unfinished.FOLDER)
                 programs.dfsctl("cluster", "backup", "backup")
         entries = ",\n".join(json.dumps(entry, ensure_ascii=False) for entry in contents.responses())
         (target / "responses.json").write_text(f"[\n{entries}\n]\n")

@@ -16,6 +16,8 @@ from programs import Programs
 VOLATILE = {"position", "worst_chunk", "kept_until", "downloads", "last_used_at", "session_file", "expires_at"}
 # Each start of a chunk server scrubs these few chunks again.
 VOLATILE |= {"verified_at"}
+# An invitation ends, and a backup lacks the record of its own success.
+VOLATILE |= {"invitation_expires_at", "last_success"}
 
 
 def stable(value: Any) -> Any:

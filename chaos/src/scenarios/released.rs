@@ -143,6 +143,9 @@ fn open_whole(release: &Path, cluster: &Cluster, seed: u64) -> Result<()> {
     as_recorded().context("at the release's feature level")?;
     cluster.raise_feature_level()?;
     as_recorded().context("at the latest feature level")?;
+    if cluster.data_dir().join("client-state").is_dir() {
+        compare("unfinished.py", cluster, &[])?;
+    }
 
     let ledger = Ledger::new(cluster, seed)?;
     ledger.put_some("new")?;

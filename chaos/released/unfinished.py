@@ -1,0 +1,93 @@
+"""What a release leaves for its successor to go on with: a mount's spool, and an upload link that is partly used.
+
+    unfinished.py PROGRAMS CLUSTER    goes on with both, and so changes the data
+
+The spool is that of a mount whose commits a quota refused, and which was then killed while a file was open.
+"""
+
+import contextlib
+import dataclasses
+import json
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+from contents import CURL, HTTP_ERROR, UPLOAD_LINK, content
+from programs import Programs
+
+FOLDER = "dfs://mounted/work/"
+BASE, NEW, TAIL, HALF = (content(label, 17_000) for label in ["base", "new", "tail", "half"])
+
+
+def with_spool(programs: Programs) -> Programs:
+    return dataclasses.replace(programs, state=programs.cluster / "client-state")
+
+
+def leave_spool(programs: Programs) -> None:
+    dfsctl = with_spool(programs).dfsctl
+    dfsctl("bucket", "create", "mounted")
+    point = Path(tempfile.mkdtemp())
+    pid = dfsctl("mount", FOLDER, str(point))["pid"]
+    with contextlib.ExitStack() as after:
+        after.callback(point.rmdir)
+        after.callback(subprocess.run, ["umount", "--lazy", point], check=True)
+        after.callback(os.kill, pid, signal.SIGKILL)
+        (point / "edited").write_bytes(BASE)
+        (point / "link").symlink_to("edited")
+        (point / "folder").mkdir(mode=0o750)
+        dfsctl("quota", "set", "--bucket=mounted", "--bytes=20000", "--files=99")
+        for name, data in [("folder/new", NEW), ("edited", TAIL)]:
+            with contextlib.suppress(OSError), (point / name).open("ab") as file:
+                file.write(data)
+        os.write(os.open(point / "open", os.O_WRONLY | os.O_CREAT), HALF)
+    dfsctl("quota", "set", "--bucket=mounted", "--bytes=1G")
+    check_export(programs)
+
+
+def check_export(programs: Programs) -> None:
+    programs = with_spool(programs)
+    (mount,) = programs.dfsctl("spool", "ls")["mounts"]
+    with tempfile.TemporaryDirectory() as work:
+        to = Path(work, "exported")
+        # It exits with 1, because two files are not whole.
+        done = programs.run("dfsctl", "spool", "export", mount["mount_point"], str(to))
+        found = {str(path.relative_to(to)): path.read_bytes() for path in to.rglob("*") if path.is_file()}
+    wanted = {"folder/new": NEW, "edited.partial": bytes(len(BASE)) + TAIL, "open.partial": HALF}
+    assert found == wanted, (list(found), mount, done)
+
+
+def check_commit(programs: Programs) -> None:
+    if not os.access("/dev/fuse", os.R_OK | os.W_OK):
+        print("  LEFT OUT: the commit of the spool, which needs FUSE")
+        return
+    dfsctl = with_spool(programs).dfsctl
+    assert dfsctl("spool", "commit", "--config=dfsctl.toml") == {"committed": 3}
+    assert dfsctl("spool", "ls") == {"mounts": []}
+    paths = [file["path"] for file in dfsctl("ls", "-r", FOLDER)["entries"]]
+    (conflict,) = (path.rsplit("/", 1)[1] for path in paths if "/open.conflict-" in path)
+    for name, data in [("folder/new", NEW), ("edited", BASE + TAIL), (conflict, HALF)]:
+        assert programs.output("dfsctl", "cat", FOLDER + name) == data, name
+    print("  the spool is committed")
+
+
+def check_upload_link(programs: Programs) -> None:
+    """The link takes two files, and has got one."""
+    link = json.loads((programs.cluster / UPLOAD_LINK).read_text())["url"]
+    send = [*CURL, "-X", "PUT", "--data-binary", "@-"]
+    programs.output(*send, f"{link}/second", stdin=NEW)
+    assert programs.output("dfsctl", "cat", "dfs://team/inbox/second") == NEW
+    assert programs.run(*send, f"{link}/third", stdin=NEW).returncode == HTTP_ERROR
+
+
+def main(folder: str, cluster: str) -> None:
+    programs = Programs(Path(folder), Path(cluster))
+    check_export(programs)
+    check_commit(programs)
+    check_upload_link(programs)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])
