@@ -59,6 +59,13 @@ fn open_flat(settings: &Settings) -> OpenStore {
     })
 }
 
+/// A member that shares the disk refuses all new data of the cluster when it runs short, so the chunks must stop well before.
+fn metadata_headroom(data_dir: &std::path::Path) -> u64 {
+    const MAX_BYTES: u64 = 16 << 30;
+    let disk = rustix::fs::statvfs(data_dir.join("metadata"));
+    disk.map_or(0, |disk| (disk.f_blocks.saturating_mul(disk.f_frsize) / 50).min(MAX_BYTES))
+}
+
 fn open_segments(settings: &Settings) -> OpenStore {
     let (capacity, segment_bytes) = (settings.capacity, settings.segment_bytes);
     let direct_writes = settings.direct_writes.unwrap_or_default();
@@ -69,6 +76,7 @@ fn open_segments(settings: &Settings) -> OpenStore {
         }
         store.capacity_bytes = capacity.unwrap_or(0);
         store.direct_writes = direct_writes;
+        store.reserve_bytes += metadata_headroom(path);
         let (store, report) = SegmentStore::open_directory(path, Arc::new(OsEntropy), store)?;
         tracing::info!(
             store = StoreKind::Segment.as_str(),

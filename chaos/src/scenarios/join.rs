@@ -21,7 +21,7 @@ pub const INIT_RESTORE: Scenario = Scenario {
 
 pub const ONE_MACHINE_GROWS: Scenario = Scenario {
     name: "one-machine-grows",
-    about: "One disk, of `cluster init` and of `serve`, becomes three machines in five commands, and no put fails. Commands work \
+    about: "One disk, of `cluster init` and of `serve`, becomes three machines in five commands, under load. Commands work \
             while the first member is blank. The first machine is destroyed, and no file is lost.",
     run: |_| joining::one_machine::growing::run(),
     ..Scenario::DEFAULT

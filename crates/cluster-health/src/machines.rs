@@ -86,7 +86,14 @@ pub fn machines(status: &v1::ClusterStatusResponse) -> Vec<Machine> {
     let mut all: BTreeMap<String, Vec<Server>> = BTreeMap::new();
     for (name, role, address, is_up) in members.chain(nodes).chain(gateways) {
         let host = host_of(address);
-        let servers = all.entry(machine_of(name).unwrap_or(&host).to_owned()).or_default();
+        // A machine may itself have a name like that of a disk.
+        let own = disk_of_member(name).filter(|prefix| {
+            let nodes = status.nodes.iter().map(|node| &node.node_id);
+            nodes
+                .chain(status.gateways.iter().map(|one| &one.name))
+                .any(|other| machine_of(other) == Some(*prefix))
+        });
+        let servers = all.entry(own.or_else(|| machine_of(name)).unwrap_or(&host).to_owned()).or_default();
         // A member that is rebuilt is listed under two raft ids.
         match servers.iter().position(|known| known.name == *name && known.role == role) {
             Some(known) => servers[known].is_up |= is_up,
@@ -162,6 +169,15 @@ pub(crate) mod tests {
             ("h.example", "h.example", 2, true),
         ];
         assert_eq!(shown, expected);
+    }
+
+    #[test]
+    fn a_member_on_a_disk_is_of_that_disks_machine() {
+        let mut status = joined(&["a", "nas-disk1"]);
+        status.members.push(v1::Member { name: "a-disk2-meta".into(), ..status.members[0].clone() });
+        let all = machines(&status);
+        let shown: Vec<_> = all.iter().map(|one| (&*one.name, one.servers.len())).collect();
+        assert_eq!(shown, [("a", 4), ("nas-disk1", 3)]);
     }
 
     #[test]

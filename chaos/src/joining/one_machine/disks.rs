@@ -28,6 +28,14 @@ pub fn three() -> Result<()> {
         pull(&a, disk)?;
         writer.await_progress()?;
         mount_new_disk(&a, disk)?;
+        if disk == DISKS[0] {
+            // The two other members have everything, also while they are stopped.
+            a.run("systemctl stop dfs-metadata-server@a-disk{2,3}-meta")?;
+            a.refuses(
+                "dfsctl cluster init a.example --restore $SHARED/backup --kit $SHARED/kit",
+                "because a-disk",
+            )?;
+        }
         documented(&a, "disk replace", &format!("'{disk}'"))?;
         until("all copies", 2 * PATIENCE, || a.run("dfsctl cluster fsck >&2"))?;
     }

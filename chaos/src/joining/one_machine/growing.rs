@@ -42,7 +42,7 @@ fn from_serve(site: &Site) -> Result<()> {
     destroy(site, d, &e)
 }
 
-/// The writer's machine is the manual's `a`, and `names` are its `b` and `c`. No put may fail meanwhile.
+/// The writer's machine is the manual's `a`, and `names` are its `b` and `c`.
 pub(super) fn grow(site: &Site, writer: Writer<'_>, names: [&'static str; 2]) -> Result<[Machine; 2]> {
     let (first, others) = (writer.0, [site.boot(names[0])?, site.boot(names[1])?]);
     let section = MANUAL.split_once("## Grow from one machine").context("the section of the manual")?.1;
@@ -70,7 +70,12 @@ pub(super) fn grow(site: &Site, writer: Writer<'_>, names: [&'static str; 2]) ->
     must_have_members(first, &members.each_ref().map(String::as_str))?;
     writer.await_progress()?;
     let refusals = writer.stop()?;
-    ensure!(refusals.is_empty(), "puts have failed while the cluster grew: {refusals}");
+    // The put that is under way when the second machine registers has no copy there, and is asked for again.
+    let expected = usize::from(refusals.contains("put it again"));
+    ensure!(
+        refusals.matches("curl: ").count() == expected,
+        "puts have failed while the cluster grew: {refusals}"
+    );
     until("the copies to spread", 3 * PATIENCE, || first.run("dfsctl cluster check >&2"))?;
     Ok(others)
 }

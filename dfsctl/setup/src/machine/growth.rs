@@ -37,7 +37,9 @@ pub(crate) async fn settle(client: &Client, context: &Context) -> Result<Vec<Str
     let members = client.members().await?.members;
     for server in local.iter().filter(|server| has_grown(&members) && disk_of_member(server.name()).is_some())
     {
-        if members.iter().all(|member| member.name != server.name()) {
+        if server.settings.member_disk().is_some()
+            && members.iter().all(|member| member.name != server.name())
+        {
             leave::take_off(server).await?;
             lines.extend(
                 server.settings.data_dir.iter().map(|dir| format!("{} is not used any more", dir.display())),

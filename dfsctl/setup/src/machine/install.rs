@@ -55,14 +55,15 @@ pub(super) fn key_dir(name: &NodeId) -> PathBuf {
     Path::new(SETTINGS_DIR).join(name.as_str())
 }
 
-pub(super) fn settings_file(role: ServerRole, name: &NodeId) -> PathBuf {
-    let is_instance = role == ServerRole::Chunk || disk_of_member(name.as_str()).is_some();
+pub(super) fn settings_file(server: &PlannedServer, name: &NodeId) -> PathBuf {
+    let (role, is_on_disk) = (server.role, server.data_dir.as_deref().and_then(disk_of).is_some());
+    let is_instance = role == ServerRole::Chunk || (is_on_disk && disk_of_member(name.as_str()).is_some());
     let instance = if is_instance { format!("-{name}") } else { String::new() };
     Path::new(SETTINGS_DIR).join(format!("{}{instance}.toml", role.word()))
 }
 
-fn unit(role: ServerRole, name: &NodeId) -> String {
-    installed::unit_of(&settings_file(role, name)).unwrap_or_default()
+fn unit(server: &PlannedServer, name: &NodeId) -> String {
+    installed::unit_of(&settings_file(server, name)).unwrap_or_default()
 }
 
 pub(super) fn setting(name: &str, value: impl Into<toml::Value>) -> String {
@@ -85,7 +86,7 @@ impl Installation {
             let (dir, key) = (key_dir(name), Zeroizing::new(server.key.pem()));
             let tls = Tls::server(self.root_pem.as_bytes(), chain.as_bytes(), key.as_bytes())?;
             tls.must_be(server.role.word().parse()?, name.as_str())?;
-            let file = settings_file(server.role, name);
+            let file = settings_file(server, name);
             if file.exists() {
                 return Err(CliError::failed(format!("{} exists already, for another key", file.display()))
                     .with_hint("join with a token for another machine name"));
@@ -108,11 +109,11 @@ impl Installation {
                     let address = address(&self.offer.host, server.ports[0].into());
                     MemberLabel { cluster_id: tls.cluster().to_string(), name: name.to_string(), address }
                         .write(disk, user)?;
-                    open_in_sandbox(&unit(server.role, name), dir)?;
+                    open_in_sandbox(&unit(server, name), dir)?;
                 }
             } else if let Some(disk) = &server.data_dir {
                 super::disks::give_to(user, disk)?;
-                open_in_sandbox(&unit(server.role, name), disk)?;
+                open_in_sandbox(&unit(server, name), disk)?;
             }
             write_public(&file, &settings)?;
         }
@@ -122,7 +123,7 @@ impl Installation {
     /// Takes from the first metadata server what it needed only to found the cluster.
     pub fn end_founding(&self) -> Result<(), CliError> {
         for (server, name, _) in self.servers().filter(|(server, ..)| server.role == ServerRole::Metadata) {
-            write_public(&settings_file(server.role, name), &self.settings(server, name))?;
+            write_public(&settings_file(server, name), &self.settings(server, name))?;
             system::remove_file(&key_dir(name).join("admin.key"))?;
         }
         Ok(())
@@ -197,7 +198,7 @@ impl Installation {
     ) -> Result<Vec<StartedServer>, CliError> {
         let servers = || self.servers().filter(|(server, ..)| roles.contains(&server.role));
         systemctl(&["daemon-reload"]).await?;
-        let units: Vec<_> = servers().map(|(server, name, _)| unit(server.role, name)).collect();
+        let units: Vec<_> = servers().map(|(server, name, _)| unit(server, name)).collect();
         let enable = ["enable", "--now", RENEWAL_TIMER].into_iter().chain(units.iter().map(String::as_str));
         systemctl(&enable.collect::<Vec<_>>()).await.map_err(|error| {
             error.with_hint("`journalctl -u 'dfs-*'` has the cause; then give the same command again")
@@ -215,7 +216,7 @@ impl Installation {
                 }
                 .with_hint(format!("`journalctl -u {unit}` has its log. The same command waits again"))
             })?;
-            let (role, settings) = (server.role.word(), settings_file(server.role, name));
+            let (role, settings) = (server.role.word(), settings_file(server, name));
             started.push(StartedServer {
                 role,
                 id: name.to_string(),

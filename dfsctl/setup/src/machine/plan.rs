@@ -92,6 +92,10 @@ impl MachineArgs {
         offer: &v1::JoinOffer,
         roles: &[ServerRole],
     ) -> Result<MachinePlan, CliError> {
+        if self.is_alone && cluster_health::machines::disk_number(&offer.machine).is_some() {
+            let error = CliError::usage(format!("the name {} looks like that of a disk", offer.machine));
+            return Err(error.with_hint("give this machine another one, as NAME=HOST"));
+        }
         let present = servers_of(cluster)?;
         let mut allocator =
             PortAllocator::new(&offer.host, present.iter().flat_map(|(server, _)| server.ports()).collect())

@@ -98,7 +98,10 @@ pub(super) struct Founder {
 impl Founder {
     /// `address` counts if its settings advertise none.
     pub fn installed(address: &str) -> Result<Self, CliError> {
-        let server = InstalledServer::read(&metadata_settings())?;
+        Self::of(InstalledServer::read(&metadata_settings())?, address)
+    }
+
+    pub fn of(server: InstalledServer, address: &str) -> Result<Self, CliError> {
         let (identity, _) = Certificate::read(text_file::read(&server.cert)?.as_bytes())?;
         let address = server.advertise.clone().unwrap_or_else(|| address.to_owned());
         Ok(Self { server, name: identity.id, address })
@@ -137,9 +140,9 @@ impl Founder {
                 &self.server.cert,
                 &kit.root.sign(&identity, &hosts, &public, &SystemClock::new())?,
             )?;
-            systemctl(&["stop", METADATA_UNIT]).await?;
+            systemctl(&["stop", &self.server.unit]).await?;
         }
-        systemctl(&["start", METADATA_UNIT]).await?;
+        systemctl(&["start", &self.server.unit]).await?;
         self.await_until(dialer, |condition| condition != Condition::Starting).await
     }
 
@@ -209,7 +212,8 @@ impl Founder {
             if Instant::now() >= end {
                 let error = CliError::failed(format!("{} is not ready: {}", self.name, why.trim()));
                 return Err(CliError { exit: Exit::Unavailable, ..error }.with_hint(format!(
-                    "`journalctl -u {METADATA_UNIT}` has its log. The same command goes on"
+                    "`journalctl -u {}` has its log. The same command goes on",
+                    self.server.unit
                 )));
             }
             sleep(POLL).await;

@@ -173,21 +173,21 @@ fn plan_member(
             "nothing was changed. Give this machine that host name or address too, and name it",
         ));
     }
-    let (key, file) = (staged.server_key(name.as_str())?, settings_file(ServerRole::Metadata, &name));
-    let is_of_this_run = |server: &LocalServer| server.certificate.fingerprint == key.public().fingerprint();
+    let member = PlannedServer {
+        role: ServerRole::Metadata,
+        key: staged.server_key(name.as_str())?,
+        data_dir: Some(member_dir(disk)),
+        ports: vec![port],
+        is_installed: false,
+        adopts: None,
+    };
+    let (file, fingerprint) = (settings_file(&member, &name), member.key.public().fingerprint());
+    let is_of_this_run = |server: &LocalServer| server.certificate.fingerprint == fingerprint;
     if file.exists() && !LocalServer::all()?.iter().any(is_of_this_run) {
         let message = format!("this machine still has its settings, such as {}", file.display());
         return Err(conflict(message, "nothing was changed. `dfsctl cluster status` shows what it lacks"));
     }
-    let (data_dir, is_installed) = (Some(member_dir(disk)), file.exists());
-    Ok(PlannedServer {
-        role: ServerRole::Metadata,
-        key,
-        data_dir,
-        ports: vec![port],
-        is_installed,
-        adopts: None,
-    })
+    Ok(PlannedServer { is_installed: file.exists(), ..member })
 }
 
 /// Before a backup is restored. A member that is installed here is asked instead.

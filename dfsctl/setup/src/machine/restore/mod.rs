@@ -19,7 +19,9 @@ use zeroize::Zeroizing;
 
 use super::init::{InitArgs, certify};
 use super::install::{Installation, server_table};
+use super::installed::METADATA_UNIT;
 use super::local::LocalServer;
+use super::member_label::has_state;
 use super::plan::MachinePlan;
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, write_public};
@@ -100,6 +102,16 @@ pub(super) async fn run(
                 from_disks::prepare_replaced_disks(user).await?;
                 survivor.wake(&kit, &dialer).await?;
                 asked.push(survivor.address);
+            }
+            // A stopped member on another disk may have all that the backup lacks.
+            for member in LocalServer::all().unwrap_or_default() {
+                if member.settings.unit != METADATA_UNIT
+                    && member.settings.member_disk().is_some_and(has_state)
+                {
+                    let member = Founder::of(member.settings, &own_address)?;
+                    member.wake(&kit, &dialer).await?;
+                    asked.push(member.address);
+                }
             }
             output.note("looking for metadata servers that still run");
             founder::must_all_be_blank(&founder::survey(&dialer, &asked).await)?;
