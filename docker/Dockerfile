@@ -123,7 +123,7 @@ ENTRYPOINT ["ipfs-bridge"]
 # One machine in one container (docs/operations/one-machine.md). dfsctl is process 1, and supervises the servers.
 FROM base AS server
 USER 0
-# A new volume takes this mode, so it works with any --user. Keys and data in it are private to that user.
+# A new volume takes this mode, so it works with any --user. Keys and metadata in it are private to that user.
 RUN chmod 1777 /data
 USER 10001:10001
 COPY --from=binaries /out/ /usr/local/bin/
