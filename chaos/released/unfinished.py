@@ -66,8 +66,8 @@ def check_commit(programs: Programs) -> None:
     dfsctl = with_spool(programs).dfsctl
     assert dfsctl("spool", "commit", "--config=dfsctl.toml") == {"committed": 3}
     assert dfsctl("spool", "ls") == {"mounts": []}
-    paths = [file["path"] for file in dfsctl("ls", "-r", FOLDER)["entries"]]
-    (conflict,) = (path.rsplit("/", 1)[1] for path in paths if "/open.conflict-" in path)
+    names = [entry.get("path", "").removeprefix(FOLDER) for entry in dfsctl("ls", "-r", FOLDER)["entries"]]
+    (conflict,) = (name for name in names if name.startswith("open.conflict-"))
     for name, data in [("folder/new", NEW), ("edited", BASE + TAIL), (conflict, HALF)]:
         assert programs.output("dfsctl", "cat", FOLDER + name) == data, name
     print("  the spool is committed")
