@@ -40,8 +40,11 @@ def await_repair(disk, members):
 
 
 def three_disks():
-    for disk in "abc":
+    for disk in ("a", "b", "c", "kit"):
         insert_new(disk)
+    run("mount", "-t", "tmpfs", "none", "kit")
+    refused("a b c --kit kit", "the only master key")
+    run("umount", "kit")
     server = serve("a", "b", "c", "--kit", "kit").says("Any one disk may die")
     ledger = Ledger("a")
     with ledger.load():
@@ -93,6 +96,10 @@ def two_disks():
     assert dfsctl_json("serve x y --restore y/metadata/backup")["files"] == len(ledger.keys)
     server = serve("x", "y")
     ledger.verify()
+    server.stop()
+    Path("x/metadata/member").rename("x/metadata/aside")
+    assert dfsctl_json("serve x y --restore y/metadata/backup")["files"] == len(ledger.keys)
+    server = serve("x", "y")
     dfsctl("cluster end-recovery")
     await_repair("x", 1)
     ledger.put()

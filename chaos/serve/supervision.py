@@ -23,6 +23,8 @@ def own_files(disk):
 
 def restarts():
     disk = "one disk"
+    Path(disk).mkdir()
+    Path(disk, ".gitkeep").touch()
     server = serve(disk).says("recovery-kit/master.key")
     ledger = Ledger(disk)
     ledger.put()
@@ -34,6 +36,8 @@ def restarts():
     await_enrollment(disk)
 
     assert sorted(servers()) == ["main-disk1", "main-gateway", "main-meta"]
+    os.kill(servers()["main-disk1"], signal.SIGSTOP)
+    assert "no chunk server" in dfsctl("serve --check", code=1).stderr
     for name, pid in servers().items():
         os.kill(pid, signal.SIGKILL)
         until(f"a new {name}", lambda name=name, pid=pid: servers().get(name, pid) != pid)
@@ -99,6 +103,7 @@ def refusals():
     refused("first copy", "the same disk")
     refused("new --kit first/metadata/recovery-kit", "has the keys of a cluster")
     refused("first --kit other/metadata/recovery-kit", "another cluster")
+    refused("first --kit first/metadata/recovery-kit", "outside the disks", code=2)
     if Path("/etc/fstab").exists():
         run("mount", "--bind", "fstab", "/etc/fstab")
         refused("new unmounted/below", "mounted")
@@ -108,6 +113,8 @@ def refusals():
 
     shutil.rmtree("copy/metadata/member")
     refused("copy", "the metadata is missing")
+    Path("copy/metadata/serve.json").write_text('{"format": 2}')
+    refused("copy", "newer release")
     shutil.rmtree("copy/metadata")
     refused("copy", "has the chunks of a cluster")
 

@@ -306,7 +306,10 @@ fn lock(path: &Path) -> Result<File, DfsError> {
 fn must_be_empty(path: &Path) -> Result<(), DfsError> {
     for entry in fs::read_dir(path).map_err(|e| io_error(path, e))? {
         let name = entry.map_err(|e| io_error(path, e))?.file_name();
-        if ![LOCK, "IDENTITY.new", "lost+found", "metadata"].iter().any(|known| name == *known) {
+        if ![LOCK, "IDENTITY.new", "lost+found", ".gitkeep", ".DS_Store", "@eaDir", "metadata"]
+            .iter()
+            .any(|known| name == *known)
+        {
             return Err(refusal(format!(
                 "{} holds {name:?} but no {FILE}: it is not empty and not a chunk server's; \
                  put the file back, or start on an empty directory",

@@ -91,7 +91,7 @@ pub(super) fn distinct_paths(typed: &[PathBuf]) -> Result<Vec<PathBuf>, CliError
                 .with_hint("name each folder by itself, as in `dfsctl serve /data1 /data2 /data3`"));
         }
         let path = absolute(&typed)?;
-        let own = path.canonicalize().unwrap_or_else(|_| path.clone());
+        let own = real_path(&path);
         if let Some(other) = real.iter().find(|other| other.starts_with(&own) || own.starts_with(other)) {
             return Err(CliError::usage(format!("{} overlaps {}", path.display(), other.display()))
                 .with_hint("name each disk once"));
@@ -115,30 +115,43 @@ pub(super) fn inspect(path: &Path) -> Result<Contents, CliError> {
         return Err(conflict(format!(
             "the data in {shown} belongs to user {owner}, and this is user {user}"
         ))
-        .with_hint(format!("run it as that user, or hand the folder over with `chown -R {user}`")));
+        .with_hint(match user {
+            0 => format!("run it as that user: `sudo -u '#{owner}' dfsctl serve ...`"),
+            _ => format!("run it as that user, or hand the folder over with `chown -R {user}`"),
+        }));
     }
     let label = match std::fs::read(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             return Ok(unlabelled(path).unwrap_or_else(Contents::Unusable));
         }
-        read => read.and_then(|bytes| Ok(serde_json::from_slice::<Label>(&bytes)?)),
+        read => read.and_then(|bytes| Ok(serde_json::from_slice::<serde_json::Value>(&bytes)?)),
     };
-    match label {
-        Ok(label) if label.format == FORMAT => Ok(Contents::Labelled(Box::new(label))),
-        Ok(_) => Err(conflict(format!("{shown} was used by a newer release: start that one"))),
+    if label.as_ref().is_ok_and(|label| label["format"].as_u64() > Some(FORMAT.into())) {
+        return Err(conflict(format!("{shown} was used by a newer release: start that one")));
+    }
+    match label.and_then(|label| Ok(serde_json::from_value(label)?)) {
+        Ok(label) => Ok(Contents::Labelled(label)),
         Err(error) => Ok(Contents::Unusable(CliError::io(format!("reading {}", file.display()), error))),
     }
 }
 
 fn unlabelled(path: &Path) -> Result<Contents, CliError> {
     disks::must_be_mounted(path)?;
+    if let Some(target) = path.read_link().ok().filter(|_| !path.exists()) {
+        return Err(conflict(format!(
+            "{} is a link to {}, which does not exist",
+            path.display(),
+            target.display()
+        )));
+    }
     if path.join("IDENTITY").exists() {
         let message = format!("{} has the chunks of a cluster, and no {FOLDER}/{LABEL}", path.display());
         return Err(conflict(message).with_hint(
             "nothing was changed. Name the other disks of its server too, or see docs/operations/disaster-recovery.md",
         ));
     }
-    disks::must_be_empty(path, &[FOLDER, "LOCK"])?;
+    // What Git, macOS and a NAS leave in any folder. The chunk server accepts the same.
+    disks::must_be_empty(path, &[FOLDER, "LOCK", ".gitkeep", ".DS_Store", "@eaDir"])?;
     // A crash during the first write leaves this.
     disks::must_be_empty(&path.join(FOLDER), &["serve.json.new"])?;
     Ok(if path.exists() { Contents::Empty } else { Contents::NoFolder })
@@ -153,4 +166,21 @@ pub(super) fn mount_depth(path: &Path) -> usize {
         return 0;
     }
     real.ancestors().take_while(|dir| device(dir) == own).last().map_or(0, |top| top.components().count())
+}
+
+/// Whether a folder, which may not exist yet, ends with its container or at a reboot.
+pub(super) fn is_volatile(path: &Path) -> bool {
+    /// overlayfs, tmpfs and ramfs.
+    const KINDS: [u32; 3] = [0x794c_7630, 0x0102_1994, 0x8584_58f6];
+    let Some(path) = path.ancestors().find(|dir| dir.exists()) else { return false };
+    let device = |path: &Path| path.metadata().ok().map(|found| found.dev());
+    let is_container = ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());
+    rustix::fs::statfs(path).is_ok_and(|found| KINDS.contains(&(found.f_type as u32)))
+        || (is_container && device(path) == device(Path::new("/")))
+}
+
+/// Resolves the links in the part that exists.
+pub(super) fn real_path(path: &Path) -> PathBuf {
+    let resolve = |dir: &Path| Some(dir.canonicalize().ok()?.join(path.strip_prefix(dir).ok()?));
+    path.ancestors().find_map(resolve).unwrap_or_else(|| path.to_owned())
 }

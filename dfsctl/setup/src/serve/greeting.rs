@@ -5,6 +5,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 
 use serde_json::json;
 
+use super::disk::is_volatile;
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY};
 use super::network::LOOPBACK;
@@ -13,16 +14,18 @@ use crate::machine::disk_layout::DiskLayout;
 use crate::{CliError, Context};
 
 impl Instance {
-    pub fn greet(&self, access_key: &str, context: &Context) -> Result<(), CliError> {
+    pub fn greet(&self, access_key: Option<&str>, context: &Context) -> Result<(), CliError> {
         let (home, endpoint) = (self.home()?, &self.endpoint);
         let (config, s3_env) = (home.file("dfsctl.toml"), home.file("s3.env"));
-        let (ca, kit) = (endpoint.client_ca(&home.file("ca.pem")), self.kit_dir(home));
+        let (ca, kit) = (endpoint.ca_of_ports(&home.file("ca.pem")), self.kit_dir(home));
         let mut lines = vec![
             "Ready.".to_owned(),
             format!("  S3          {}", endpoint.s3_url),
             format!("  Console     {}", endpoint.console_url),
-            format!("  Key pair    {access_key}, with its secret in {}", s3_env.display()),
         ];
+        lines.extend(
+            access_key.map(|key| format!("  Key pair    {key}, with its secret in {}", s3_env.display())),
+        );
         lines.extend(ca.iter().map(|ca| format!("  CA          {}", ca.display())));
         if !context.config_file().is_ok_and(|found| found == config) {
             lines.push(format!("  dfsctl      export DFSCTL_CONFIG={}", quoted(&config.to_string_lossy())));
@@ -36,11 +39,22 @@ impl Instance {
             lines.push("It lies on every disk. To keep it apart from the data, move that folder and name it with --kit.".into());
         } else {
             let copies = self.disks.values().map(|disk| disk.file(kit::FOLDER));
-            for copy in
-                copies.filter(|copy| copy.exists() && copy.canonicalize().ok() != kit.canonicalize().ok())
-            {
-                lines.push(format!("{} still has a copy of it, which is not used.", copy.display()));
+            for copy in copies.filter(|copy| copy.exists()) {
+                let advice = match (self.kit.covers(&copy), is_volatile(&kit)) {
+                    (false, _) => "has a master key that --kit lacks: keep it",
+                    (true, true) => {
+                        "still has a copy. Keep it: the folder of --kit may not outlast a restart"
+                    }
+                    (true, false) => "still has a copy, which is not needed",
+                };
+                lines.push(format!("{} {advice}.", copy.display()));
             }
+        }
+        for disk in self.disks.values().filter(|disk| is_volatile(&disk.path)) {
+            self.output.warning(format!(
+                "{} is no volume or disk: its files end with this container, or at a reboot",
+                disk.path.display()
+            ));
         }
         lines.push(self.protection());
         if self.manifest.host == LOOPBACK {

@@ -1,12 +1,19 @@
-//! `serve --check`: has the gateway's program probe the running gateway. It needs no key, and leaves no audit record.
+//! `serve --check`: has the gateway's program probe the running gateway, and looks for a chunk server that responds.
+//! It needs no key, and leaves no audit record.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use dfs_client::v1::ServerRole;
+use dfs_types::NodeId;
 use dfsctl_kit::machine_config::ServeNote;
+use futures::future::select_ok;
 use serde_json::json;
+use transport::{Dialer, Expect, Role, Tls};
 
+use super::disk::LABEL;
 use super::instance::Instance;
+use super::manifest::Label;
 use crate::dev::spawn::find_program;
 use crate::machine::disk_layout::FOLDER;
 use crate::{CliError, Context, text_file};
@@ -21,12 +28,12 @@ impl Instance {
 }
 
 /// Every failure has exit code 1, which is what container engines expect.
-pub(super) fn check(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
-    probe(dirs, context).map_err(|error| CliError::failed(format!("not ready: {}", error.message)))?;
+pub(super) async fn check(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
+    probe(dirs, context).await.map_err(|error| CliError::failed(format!("not ready: {}", error.message)))?;
     context.output.result(&json!({ "ready": true }), || "ready".to_owned())
 }
 
-fn probe(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
+async fn probe(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
     let config = match dirs {
         [] if context.names_cluster() => Some(context.config_file()?),
         [] => ServeNote::config().or_else(|| context.config_file().ok()),
@@ -38,7 +45,25 @@ fn probe(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
     command.args(["--probe", "ready", "--ca"]).arg(config.with_file_name("ca.pem"));
     let said = command.output().map_err(|error| CliError::io("starting gateway", error))?;
     if said.status.success() {
-        return Ok(());
+        return probe_chunk_servers(&config).await;
     }
     Err(CliError::failed(String::from_utf8_lossy(&[said.stdout, said.stderr].concat()).trim()))
+}
+
+/// One is enough: a restart does not mend a dead disk.
+async fn probe_chunk_servers(config: &Path) -> Result<(), CliError> {
+    let Label { manifest, .. } = serde_json::from_str(&text_file::read(&config.with_file_name(LABEL))?)
+        .map_err(|error| CliError::failed(format!("{LABEL}: {error}")))?;
+    let dialer =
+        &Dialer::new(Tls::client(text_file::read(&config.with_file_name("ca.pem"))?.as_bytes(), None)?);
+    let mut probes = Vec::new();
+    for node in manifest.servers().into_iter().filter(|server| server.role == ServerRole::Chunk) {
+        let (address, expect) =
+            (manifest.address(node.port), Expect::server(Role::ChunkServer, NodeId::new(node.name)?));
+        probes.push(Box::pin(async move { transport::probe(dialer, &address, &expect, "/health").await }));
+    }
+    if probes.is_empty() || select_ok(probes).await.is_ok() {
+        return Ok(());
+    }
+    Err(CliError::failed("no chunk server responds"))
 }

@@ -65,6 +65,11 @@ impl Instance {
         let saved = labels.max_by_key(|manifest| manifest.generation).cloned().unwrap_or_default();
         let mut manifest = saved.clone();
         manifest.kit = options.kit.as_deref().map(disk::absolute).transpose()?.or(manifest.kit);
+        if let Some(dir) = manifest.kit.as_deref().map(disk::real_path)
+            && options.paths.iter().any(|path| dir.starts_with(disk::real_path(path)))
+        {
+            return Err(CliError::usage("--kit needs a folder outside the disks, of which any may die"));
+        }
         let labelled: Vec<&Disk> = found.iter().filter_map(|(.., lock)| lock.as_ref()).collect();
         if manifest.phase == Phase::Founding && labelled.iter().any(|disk| disk.has_chunk_store()) {
             manifest.phase = Phase::Running;
@@ -202,9 +207,6 @@ fn draw_cluster(manifest: &mut Manifest, options: &Options) -> Result<Kit, CliEr
         ));
     }
     if let Some(dir) = &manifest.kit {
-        if options.paths.iter().any(|disk| dir.starts_with(disk)) {
-            return Err(CliError::usage("--kit needs a folder outside the disks"));
-        }
         if [kit::MASTER_KEY, "ca.key", "ca.pem", "authority"].iter().any(|name| dir.join(name).exists()) {
             let message = format!("{} has the keys of a cluster, and no folder has its data", dir.display());
             return Err(conflict(message).with_hint(
@@ -212,6 +214,13 @@ fn draw_cluster(manifest: &mut Manifest, options: &Options) -> Result<Kit, CliEr
             ));
         }
         crate::machine::disks::must_be_mounted(dir)?;
+        if disk::is_volatile(dir) && !options.paths.iter().all(|path| disk::is_volatile(path)) {
+            let message = format!(
+                "{} ends with this container or at a reboot, and with it the only master key",
+                dir.display()
+            );
+            return Err(conflict(message).with_hint("mount a volume there, or leave --kit out"));
+        }
     }
     let (kit, admin_key) = Kit::draw()?;
     *manifest = Manifest {

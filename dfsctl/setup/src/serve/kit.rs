@@ -68,6 +68,12 @@ impl Kit {
         Ok(Self { cluster: root.cluster(), root, master_key })
     }
 
+    /// Whether this kit has every master key of that in `dir`.
+    pub fn covers(&self, dir: &Path) -> bool {
+        let has = |line: &str| self.master_key.contains(line.trim());
+        text_file::read(&dir.join(MASTER_KEY)).is_ok_and(|keys| keys.lines().all(has))
+    }
+
     pub fn equals(&self, other: &Self) -> bool {
         self.master_key == other.master_key && self.root.cert_pem() == other.root.cert_pem()
     }
@@ -76,6 +82,14 @@ impl Kit {
     pub fn write(&self, dir: &Path) -> Result<(), CliError> {
         make_folder(dir, 0o700)?;
         let own = text_file::read(&dir.join(MASTER_KEY)).ok();
+        let root = text_file::read(&dir.join("ca.pem")).ok().and_then(|pem| ChainSummary::read(&pem).ok());
+        let key = ChainSummary::read(self.root.cert_pem())?.key;
+        if root.is_some_and(|root| root.key != key)
+            || own.as_ref().is_some_and(|own| generation(own).is_none())
+        {
+            return Err(conflict(format!("{} is damaged, or of another cluster", dir.display()))
+                .with_hint("move it away, and it is written anew"));
+        }
         let own = own.filter(|own| generation(own) >= generation(&self.master_key));
         write(&dir.join("ca.pem"), self.root.cert_pem(), Durability::Synced)?;
         write(&dir.join("ca.key"), &Zeroizing::new(self.root.key_pem()), Durability::Synced)?;

@@ -35,7 +35,12 @@ impl Instance {
             if let Some(number) = number.filter(|number| self.manifest.disks[number].member.is_none())
                 && self.manifest.own_members().count() < wanted.len()
             {
-                self.manifest.add_member(number);
+                // A disk that has turned up after a restore has the metadata from before it.
+                let former = member_dir(path).with_extension(format!("former-{}", self.manifest.generation));
+                if !self.disks[&number].has_member_data() || std::fs::rename(member_dir(path), former).is_ok()
+                {
+                    self.manifest.add_member(number);
+                }
             }
         }
     }

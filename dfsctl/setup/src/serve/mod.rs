@@ -81,7 +81,7 @@ pub struct ServeArgs {
 /// Runs the command. It watches for signals itself.
 pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
     if args.check {
-        return health::check(&args.dirs, context);
+        return health::check(&args.dirs, context).await;
     }
     let watch = |kind| signal(kind).map_err(|error| CliError::io("watching for signals", error));
     let (mut interrupt, mut terminate) = (watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?);

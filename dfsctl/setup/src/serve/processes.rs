@@ -19,6 +19,8 @@ use crate::dev::restart::{Invocation, Supervised};
 use crate::dev::spawn::find_program;
 use crate::machine::disk_layout::member_dir;
 
+/// Chunks leave little more than a member's usual reserve of 2 % or 1 GiB, below which one full disk would stop all puts.
+const MEMBER_RESERVE_BYTES: u64 = 256 << 20;
 const DEFAULTS: [(&str, &str); 2] = [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain")];
 /// What is meant for `serve`, what would found a cluster, and what servers cannot share.
 const WITHHELD: [&str; 6] = [
@@ -130,6 +132,10 @@ impl Instance {
             ServerRole::Metadata => {
                 add("data-dir", member_dir(&disk.path).into());
                 add("master-key-file", self.kit_dir(disk).join(MASTER_KEY).into());
+                let size = rustix::fs::statvfs(&disk.path).map_or(0, |found| found.f_blocks * found.f_frsize);
+                if size / 50 > MEMBER_RESERVE_BYTES && variable("DFS_RESERVE_BYTES").is_none() {
+                    add("reserve-bytes", MEMBER_RESERVE_BYTES.to_string().into());
+                }
                 let key = match self.manifest.phase {
                     Phase::Founding => Some("admin.key"),
                     Phase::Restoring { .. } => Some("servers/founding.key"),

@@ -5,8 +5,8 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use dfs_client::Client;
 use dfs_client::v1::ServerRole;
+use dfs_client::{Client, ErrorCode};
 use dfs_types::NodeId;
 use dfsctl_kit::machine_config::ServeNote;
 use tokio::net::TcpStream;
@@ -60,29 +60,25 @@ impl Instance {
         if is_new {
             self.manifest.phase = Phase::Running;
             self.await_members(&client, true).await?;
+            if self.manifest.members.len() > 1 {
+                self.output.note("all metadata servers are members now: none waits for a command");
+            }
             self.save()?;
             self.run_servers(ServerRole::Metadata)?;
         } else if self.has_moved() {
             self.await_members(&client, false).await?;
         }
         self.run_servers(ServerRole::Chunk)?;
-        self.install_issuer(&client).await?;
-        let home = self.home()?;
-        let s3_env = home.file("s3.env");
-        let access_key =
-            root_key::apply(pair, &client, &self.endpoint, &s3_env, &home.file("ca.pem"), self.output)
-                .await?;
-        self.manifest.s3_env =
-            text_file::read(&s3_env).unwrap_or_default().replace(&ca_line(home), CA_PLACEHOLDER);
-        let saved = self.save();
-        self.report("save", saved);
+        let access_key = self.set_up_keys(pair, &client).await;
+        let access_key = self.unless_full(access_key, "the key pair")?.flatten();
 
         let poll = Poll::begin();
         while !self.follow_nodes(&client).await.unwrap_or(false) && (is_new || !poll.is_late()) {
             self.must_not_have_ended(ServerRole::Chunk, is_new)?;
             poll.wait().await;
         }
-        buckets.create(&client, self.output).await?;
+        let created = buckets.create(&client, self.output).await;
+        self.unless_full(created, "the buckets")?;
         self.run_servers(ServerRole::Gateway)?;
         self.has_served = true;
         let poll = Poll::begin();
@@ -90,7 +86,36 @@ impl Instance {
             self.must_not_have_ended(ServerRole::Gateway, true)?;
             poll.wait().await;
         }
-        self.greet(&access_key, context)
+        self.greet(access_key.as_deref(), context)
+    }
+
+    /// Returns the administrator's access key.
+    async fn set_up_keys(
+        &mut self,
+        pair: Option<RootKey>,
+        client: &Client,
+    ) -> Result<Option<String>, CliError> {
+        self.install_issuer(client).await?;
+        let home = self.home()?;
+        let s3_env = home.file("s3.env");
+        let access_key =
+            root_key::apply(pair, client, &self.endpoint, &s3_env, &home.file("ca.pem"), self.output).await?;
+        self.manifest.s3_env =
+            text_file::read(&s3_env).unwrap_or_default().replace(&ca_line(home), CA_PLACEHOLDER);
+        let saved = self.save();
+        self.report("save", saved);
+        Ok(access_key)
+    }
+
+    /// A server whose disk is full must start, so that its files can be read.
+    fn unless_full<T>(&mut self, outcome: Result<T, CliError>, what: &str) -> Result<Option<T>, CliError> {
+        match outcome {
+            Err(error) if ErrorCode::from_word(error.code) == Some(ErrorCode::NoSpace) => {
+                let hint = format!("a change of {what} takes effect at the next start with free space");
+                Ok(self.report(what, Err(error.with_hint(hint))))
+            }
+            outcome => outcome.map(Some),
+        }
     }
 
     fn has_moved(&self) -> bool {
