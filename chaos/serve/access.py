@@ -31,7 +31,8 @@ SERVE = [DFSCTL, "--output=json", "serve", DISK, *(f"--{name}-port={PORTS[name]}
 
 
 def environment(variables):
-    return {name: value for name, value in os.environ.items() if "_ROOT_" not in name} | variables
+    inherited = {name: value for name, value in os.environ.items() if not name.startswith(("MINIO_", "DFS_ROOT_"))}
+    return inherited | variables
 
 
 @contextmanager

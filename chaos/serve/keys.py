@@ -114,3 +114,10 @@ with serving("--certificate", "my certs/") as serve:
     self_signed(*certificate)
     serve.send_signal(signal.SIGHUP)
     until("the new certificate", connect(S3_ENV).list_buckets, tolerated=SSLError)
+
+    print("  no generated pair replaces a password that the administrator has chosen")
+    Path("password").write_text("nine green walnuts")
+    dfsctl("user password admin --password-file password")
+    dfsctl("s3key revoke", "root key")
+with serving():
+    assert first.post("/session/password", {"user": "admin", "password": "nine green walnuts"})

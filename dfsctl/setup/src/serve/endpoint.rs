@@ -1,9 +1,8 @@
 //! How clients reach `dfsctl serve`: ports, TLS and public addresses, and the gateway's settings that follow from them.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::{AddrParseError, IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use clap::value_parser;
 use dfs_proto::join::address;
 use http::Uri;
 
@@ -14,16 +13,16 @@ use crate::machine::client_config::covered_name;
 #[derive(clap::Args, Clone, Debug)]
 pub(super) struct EndpointArgs {
     /// The port for S3
-    #[arg(long, env = "DFS_SERVE_S3_PORT", value_name = "PORT", default_value_t = 9000, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, env = "DFS_SERVE_S3_PORT", value_name = "PORT", default_value_t = 9000, value_parser = port_or(9000))]
     s3_port: u16,
     /// The port of the web console
-    #[arg(long, env = "DFS_SERVE_CONSOLE_PORT", value_name = "PORT", default_value_t = 9001, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, env = "DFS_SERVE_CONSOLE_PORT", value_name = "PORT", default_value_t = 9001, value_parser = port_or(9001))]
     console_port: u16,
     /// The port for share links, files over HTTP, /health and /ready
-    #[arg(long, env = "DFS_SERVE_WEB_PORT", value_name = "PORT", default_value_t = 9002, value_parser = value_parser!(u16).range(1..))]
+    #[arg(long, env = "DFS_SERVE_WEB_PORT", value_name = "PORT", default_value_t = 9002, value_parser = port_or(9002))]
     web_port: u16,
     /// The address of these three ports, such as 127.0.0.1 behind a proxy
-    #[arg(long, env = "DFS_SERVE_LISTEN", value_name = "IP", default_value = "0.0.0.0")]
+    #[arg(long, env = "DFS_SERVE_LISTEN", value_name = "IP", default_value = "0.0.0.0", value_parser = parse_listen)]
     listen: IpAddr,
     /// No TLS on these ports: whoever sees the traffic can read files and console passwords
     #[arg(long, env = "DFS_SERVE_PLAIN_HTTP", value_parser = parse_switch)]
@@ -89,6 +88,9 @@ impl EndpointArgs {
                 ));
             }
         };
+        // With this server's own scheme and port, the URL is only another name for it.
+        let is_direct =
+            |url: &PublicUrl| !listen.is_loopback() && url.origin == origin(scheme, &url.host, Some(s3_port));
         Ok(Endpoint {
             listen,
             s3_port,
@@ -99,7 +101,7 @@ impl EndpointArgs {
             web_url,
             console_url: direct(console_port),
             certificate,
-            has_proxy: !public.is_empty(),
+            has_proxy: public.first().is_some_and(|url| !is_direct(url)),
             hosts: host.into_iter().chain(public.into_iter().map(|url| url.host)).collect(),
         })
     }
@@ -139,8 +141,13 @@ impl Endpoint {
 
     /// The CA that clients need for `s3_url`. None: there is no TLS, or the certificate is a proxy's or from a public CA.
     pub(super) fn client_ca(&self, cluster_ca: &Path) -> Option<PathBuf> {
+        self.ca_of_ports(cluster_ca).filter(|_| !self.has_proxy)
+    }
+
+    /// The same for whoever connects to this server's own ports, as a proxy does.
+    pub(super) fn ca_of_ports(&self, cluster_ca: &Path) -> Option<PathBuf> {
         match &self.certificate {
-            _ if self.plain_http || self.has_proxy => None,
+            _ if self.plain_http => None,
             Some(own) => own.ca.clone(),
             None => Some(cluster_ca.to_owned()),
         }
@@ -182,6 +189,21 @@ fn origin(scheme: &str, host: &str, port: Option<u16>) -> String {
     url.trim_end_matches(&format!(":{usual}")).to_owned()
 }
 
+/// Compose passes an unset variable on as an empty one.
+fn port_or(default: u16) -> impl Fn(&str) -> Result<u16, &'static str> + Clone {
+    move |text| match text.trim() {
+        "" => Ok(default),
+        text => text.parse().ok().filter(|port| *port != 0).ok_or("a port is a number from 1 to 65535"),
+    }
+}
+
+fn parse_listen(text: &str) -> Result<IpAddr, AddrParseError> {
+    match text.trim() {
+        "" => Ok(Ipv4Addr::UNSPECIFIED.into()),
+        text => text.trim_matches(['[', ']']).parse(),
+    }
+}
+
 /// An unknown word must not turn TLS off.
 fn parse_switch(text: &str) -> Result<bool, &'static str> {
     match text.trim().to_ascii_lowercase().as_str() {
@@ -207,6 +229,8 @@ mod tests {
     fn clients_are_told_the_address_that_they_can_reach() {
         for (line, host, s3, web, needs_ca) in [
             ("", None, "https://localhost:9000", "https://localhost:9002", true),
+            ("--s3-port= --listen=", None, "https://localhost:9000", "https://localhost:9002", true),
+            ("--public-url https://nas:9000", None, "https://nas:9000", "https://nas:9000", true),
             ("--s3-port 443", Some("fd00::1"), "https://[fd00::1]", "https://[fd00::1]:9002", true),
             (
                 "--plain-http --listen 192.0.2.1",

@@ -78,7 +78,7 @@ impl RootKey {
     }
 }
 
-/// Sees to it that the cluster has a root key, which is `given` if there is one. Returns its access key.
+/// Makes `given` the root key, or generates one if the administrator could not log in otherwise. Returns its access key.
 pub(super) async fn apply(
     given: Option<RootKey>,
     client: &Client,
@@ -86,7 +86,7 @@ pub(super) async fn apply(
     s3_env: &Path,
     cluster_ca: &Path,
     output: Output,
-) -> Result<String, CliError> {
+) -> Result<Option<String>, CliError> {
     let save = |pair: &RootKey| {
         let environment = Environment {
             access_key: &pair.access_key,
@@ -117,7 +117,7 @@ pub(super) async fn apply(
                 _ => {}
             }
             save(&pair)?;
-            Ok(key.access_key)
+            Ok(Some(key.access_key))
         }
         (None, Some(key)) => {
             match saved.filter(|pair| pair.access_key == key.access_key) {
@@ -129,7 +129,16 @@ pub(super) async fn apply(
                     s3_env.display()
                 )),
             }
-            Ok(key.access_key)
+            Ok(Some(key.access_key))
+        }
+        // A generated pair would replace that password.
+        (None, None) if client.principal(&client.who_am_i().await?.name).await?.has_password => {
+            output.note(format!(
+                "the administrator has a password and no root key, so {} has no valid pair: `dfsctl s3key create` \
+                 makes keys for S3",
+                s3_env.display()
+            ));
+            Ok(None)
         }
         (None, None) => {
             // Saved first, so that no crash leaves a key whose secret is lost.
@@ -140,7 +149,7 @@ pub(super) async fn apply(
                 "{user} and {password} are not set, so a key pair for S3 and the console was generated: it is in {}",
                 s3_env.display()
             ));
-            Ok(pair.access_key)
+            Ok(Some(pair.access_key))
         }
     }
 }
@@ -159,6 +168,7 @@ mod tests {
         let minio = [("MINIO_ROOT_USER", "Ann@example.com"), ("MINIO_ROOT_PASSWORD", "12345678")];
         let ours = [("DFS_ROOT_USER", "bob"), ("DFS_ROOT_PASSWORD", "12345678")];
         assert_eq!(user(&[]), "");
+        assert_eq!(user(&[("MINIO_ACCESS_KEY", "old"), ("MINIO_SECRET_KEY", "12345678")]), "old");
         assert_eq!(user(&minio), "Ann@example.com");
         assert_eq!(user(&[minio, ours].concat()), "bob");
         assert!(user(&[minio[0], minio[1], ours[1]]).contains("DFS_ROOT_USER is not"));

@@ -8,8 +8,11 @@ use zeroize::Zeroizing;
 use crate::{CliError, text_file};
 
 /// The first pair that is set counts.
-pub(super) const ROOT_PAIRS: [[&str; 2]; 2] =
-    [["DFS_ROOT_USER", "DFS_ROOT_PASSWORD"], ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"]];
+pub(super) const ROOT_PAIRS: [[&str; 2]; 3] = [
+    ["DFS_ROOT_USER", "DFS_ROOT_PASSWORD"],
+    ["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"],
+    ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"],
+];
 pub(super) const BUCKETS: &str = "DFS_BUCKETS";
 /// Compose files for MinIO name a secret without its folder.
 const SECRETS_DIR: &str = "/run/secrets";
@@ -17,7 +20,7 @@ const SECRETS_DIR: &str = "/run/secrets";
 pub(super) const HELP: &str = "\
 Variables, each also as NAME_FILE with the path of a file:
   DFS_ROOT_USER, DFS_ROOT_PASSWORD  The administrator's key pair, for S3 and the console [default: generated]
-  MINIO_ROOT_USER, MINIO_ROOT_PASSWORD  The same
+  MINIO_ROOT_USER, MINIO_ROOT_PASSWORD  The same; so are the older MINIO_ACCESS_KEY, MINIO_SECRET_KEY
   DFS_BUCKETS  Buckets to create if they are missing, such as photos,backups";
 
 /// The environment.
