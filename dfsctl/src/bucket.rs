@@ -259,7 +259,14 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     context,
                 );
             }
+            let stops_rising = settings.copies.is_some_and(|copies| copies < Policy::resolved(None).target)
+                && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));
             let mut bucket = client.set_bucket(&name, options).await?;
+            if stops_rising {
+                context.output.note(format!(
+                    "the copies of {name} no longer rise when disks join: raise them then with `--copies`"
+                ));
+            }
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
             if wait {
@@ -403,7 +410,7 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
             |field: &str| value[field].as_str().map_or_else(|| value[field].to_string(), str::to_owned);
         let word = |field: &str| field.trim_end_matches("_name").to_owned();
         let mut rows: Vec<_> = fields.map(|field| [word(field), text(field)]).into();
-        if bucket.default_policy && Policy::resolved(bucket.policy).target < Policy::resolved(None).target {
+        if is_rising(bucket) {
             rows.push(["copies".to_owned(), "the default, which rises to 3 as disks join".to_owned()]);
         }
         rows.extend(quota::fields(bucket.usage.as_ref()));
@@ -420,6 +427,11 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
         }
         table::fields(rows)
     })
+}
+
+/// Whether it gets more copies when a disk joins.
+fn is_rising(bucket: &v1::Bucket) -> bool {
+    bucket.default_policy && Policy::resolved(bucket.policy).target < Policy::resolved(None).target
 }
 
 /// What nobody should overlook.

@@ -23,18 +23,18 @@ pub(crate) fn unwritable(status: &v1::ClusterStatusResponse, buckets: &[(String,
          least {needed}",
         text::names(&names)
     );
-    let mut remedy = if nodes < all {
-        "mend or replace the others (`dfsctl node ls`), or add a disk"
-    } else {
-        "add a disk"
-    }
-    .to_owned();
-    if nodes > 0 {
-        remedy += &format!(
-            ". To accept puts with fewer copies: `dfsctl bucket set BUCKET --copies N --min-ack {nodes}`, with the N of \
-             `dfsctl bucket ls -l`"
-        );
-    }
+    let remedy = match nodes {
+        0 => "mend or add a disk: `dfsctl node ls`".to_owned(),
+        _ if nodes == all => {
+            format!("add a disk, or keep fewer copies: `dfsctl bucket set BUCKET --copies {nodes}`")
+        }
+        // Fewer copies would delete those of the disks that come back.
+        _ => format!(
+            "mend or replace the others: `dfsctl node ls`. To accept puts with fewer copies meanwhile, repeat the bucket's \
+             `--copies` or `--erasure` in `dfsctl bucket set BUCKET --min-ack {nodes}`, and afterwards without `--min-ack`. \
+             Its copies then no longer rise by themselves when disks join"
+        ),
+    };
     Some(Finding::problem("bucket_unwritable", message, remedy))
 }
 

@@ -13,6 +13,8 @@ pub struct RepairActivity {
     pub has_unplaced: bool,
     /// A chunk waited for a node that may come back.
     pub has_delayed: bool,
+    /// The domain balance has met a chunk whose replicas are all in one of several domains.
+    pub is_spreading: bool,
 }
 
 /// At least one while chunks lack copies. What needs an operator comes first.

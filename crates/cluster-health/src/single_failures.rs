@@ -15,10 +15,14 @@ const FREQUENT_BACKUP_MS: u64 = 15 * 60_000;
 
 pub(crate) fn findings(status: &v1::ClusterStatusResponse, facts: &HealthFacts) -> Vec<Finding> {
     let layout = Layout::of(status, facts);
-    [spreading(status, &layout), of_chunks(status, &layout), of_metadata(status, facts, &layout)]
-        .into_iter()
-        .flatten()
-        .collect()
+    [
+        spreading(status, facts, &layout),
+        of_chunks(status, facts, &layout),
+        of_metadata(status, facts, &layout),
+    ]
+    .into_iter()
+    .flatten()
+    .collect()
 }
 
 /// Of the chunk servers.
@@ -51,7 +55,7 @@ impl Layout {
 }
 
 /// Replicas that the domain balance has yet to move. It is a problem for the same reason as `copies::rising`.
-fn spreading(status: &v1::ClusterStatusResponse, layout: &Layout) -> Option<Finding> {
+fn spreading(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &Layout) -> Option<Finding> {
     let is_crowded = match &status.fault_tolerance {
         Some(chunks) => chunks.machines == 0 && chunks.nodes.is_some_and(|spare| spare > 0),
         None => is_lopsided(status),
@@ -60,7 +64,11 @@ fn spreading(status: &v1::ClusterStatusResponse, layout: &Layout) -> Option<Find
         && layout.domains_part_machines
         && status.coded_chunks == 0
         && status.nodes.iter().all(|node| node.is_alive && node.state() == v1::NodeState::Up);
-    (can_spread && is_crowded).then(|| {
+    // One stripe, or one file with one copy, hides the other chunks from the figures. Then only the worker knows.
+    let is_at_work = facts.repair.is_spreading
+        && layout.machines > 1
+        && status.fault_tolerance.as_ref().is_none_or(|chunks| chunks.machines == 0);
+    (is_at_work || (can_spread && is_crowded)).then(|| {
         Finding::problem(
             "copies_spreading",
             "some chunks still have all their copies on one machine",
@@ -82,7 +90,7 @@ fn is_lopsided(status: &v1::ClusterStatusResponse) -> bool {
         && copies.values().sum::<u64>() - most < status.chunks.saturating_sub(status.trash_chunks)
 }
 
-fn of_chunks(status: &v1::ClusterStatusResponse, layout: &Layout) -> Option<Finding> {
+fn of_chunks(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &Layout) -> Option<Finding> {
     let chunks =
         status.fault_tolerance.as_ref().filter(|_| status.nodes.len() > 1 && status.copies_rising_to == 0)?;
     if chunks.disks == 0 {
@@ -93,7 +101,7 @@ fn of_chunks(status: &v1::ClusterStatusResponse, layout: &Layout) -> Option<Find
              `dfsctl bucket set BUCKET --copies 3`",
         ));
     }
-    (chunks.machines == 0 && layout.machines > 1 && spreading(status, layout).is_none()).then(|| {
+    (chunks.machines == 0 && layout.machines > 1 && spreading(status, facts, layout).is_none()).then(|| {
         Finding::warning(
             CODE,
             "the loss of one machine makes files unreadable: some chunks have too few copies or shards on the others",
@@ -231,8 +239,11 @@ mod tests {
         cluster.0.members = joined(&["a", "b", "c"]).members;
         cluster.0.coded_chunks = 1;
         check(&cluster, &["one machine makes files unreadable"]);
+        cluster.1.repair.is_spreading = true;
+        check(&cluster, &["all their copies on one machine"]);
         cluster.0.fault_tolerance.as_mut().unwrap().machines = 1;
         check(&cluster, &[]);
+        cluster.1.repair.is_spreading = false;
         (cluster.0.fault_tolerance, cluster.0.coded_chunks) = (None, 0);
         check(&cluster, &[]);
         cluster.0.nodes[3..].iter_mut().for_each(|node| node.chunks = 4);

@@ -17,11 +17,13 @@ pub enum RepairEvent {
     Unplaced,
     /// A chunk waits for a node that may come back.
     Delayed,
+    /// The domain balance has met a chunk whose replicas are all in one of several domains.
+    Spreading,
 }
 
 /// When each event last happened.
 #[derive(Default)]
-pub(crate) struct RepairEvents(Mutex<[Option<MonotonicMillis>; 4]>);
+pub(crate) struct RepairEvents(Mutex<[Option<MonotonicMillis>; 5]>);
 
 impl ReplicaManager {
     pub fn repair_has_met(&self, event: RepairEvent) -> bool {

@@ -3,8 +3,16 @@
 use dfs_proto::v1;
 use dfs_types::RealmId;
 
-use crate::support::uploads::{Stored, begin, bucket, commit, data_on, page, plan, seal_chunk, stored_file};
-use crate::support::{TestServer, eventually, mutation, registration};
+use crate::support::uploads::{Stored, begin, bucket, commit, page, plan, seal_chunk, stored_file};
+use crate::support::{Client, TestServer, eventually, mutation, registration};
+
+/// The node `a`, and a bucket `data` that names no policy.
+async fn one_disk(server: &mut TestServer) -> Client {
+    let request = v1::CreateBucketRequest { mutation: mutation(), name: "data".into(), ..Default::default() };
+    server.admin().create_bucket(request).await.unwrap();
+    server.add_node("a", "a").await;
+    server.admin()
+}
 
 async fn status(server: &TestServer) -> v1::ClusterStatusResponse {
     server.admin().cluster_status(v1::ClusterStatusRequest {}).await.unwrap().into_inner()
@@ -34,7 +42,7 @@ async fn may_stop(server: &TestServer, nodes: &[&str]) -> bool {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_one_disk_has_stored_reaches_the_machines_that_join() {
     let mut server = TestServer::start().await;
-    let mut admin = data_on(&mut server, &["a"]).await;
+    let mut admin = one_disk(&mut server).await;
     let old = stored_file(&server, "/data/file", b"old", &["a"]).await;
     let new = stored_file(&server, "/data/file", b"new", &["a"]).await;
     let upload = begin(&mut admin, "/data/open").await;
@@ -98,12 +106,9 @@ async fn until_it_survives(server: &TestServer, disks: u32, machines: u32) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_that_takes_no_put_is_a_problem_whose_name_only_administrators_get() {
     let mut server = TestServer::start().await;
-    let mut admin = data_on(&mut server, &["a"]).await;
+    let mut admin = one_disk(&mut server).await;
     assert!(!has(&server, "bucket_unwritable").await);
-    let policy = Some(v1::Policy { target: 3, ..Default::default() });
-    let request =
-        v1::CreateBucketRequest { mutation: mutation(), name: "vault".into(), policy, ..Default::default() };
-    admin.create_bucket(request).await.unwrap();
+    bucket(&mut admin, "vault").await;
     let user = server.principal("ann", v1::Role::Readonly).await;
     for (key, is_admin) in [(server.admin_key.as_str(), true), (user.as_str(), false)] {
         let found = finding(&server, key, "bucket_unwritable").await.unwrap();

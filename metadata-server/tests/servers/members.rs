@@ -207,8 +207,7 @@ async fn nodes_that_were_opening_their_stores_when_the_leader_went_have_room() {
 async fn place_after_a_change_of_leaders(again: impl Fn(&mut v1::RegisterNodeRequest)) {
     let mut cluster = TestCluster::start(3).await;
     let mut admin = cluster.servers[0].admin();
-    let request = v1::CreateBucketRequest { mutation: mutation(), name: "data".into(), ..Default::default() };
-    admin.create_bucket(request).await.unwrap();
+    crate::support::uploads::bucket(&mut admin, "data").await;
     let begin =
         v1::InitUploadRequest { mutation: mutation(), path: "/data/file".into(), ..Default::default() };
     let upload = admin.init_upload(begin).await.unwrap().into_inner();

@@ -18,7 +18,7 @@ use super::marked_ranges::MarkedRanges;
 use super::moving::{Mover, UNPACED};
 use super::trim::{shed_surplus, slow_pause};
 use crate::node_registry::registry::NodeRegistry;
-use crate::{NodeTable, ReplicaManager, View};
+use crate::{NodeTable, RepairEvent, ReplicaManager, View};
 
 pub struct DomainBalance {
     mover: Mover,
@@ -83,6 +83,10 @@ impl Work for DomainBalance {
         let mut crowded = self.marked.take_page(&view)?;
         drop(view);
         crowded.retain(|chunk| is_crowded(chunk, &domains));
+        let is_in_one = |chunk: &ChunkView| chunk.stripe.is_none() && Spread::of_chunk(chunk).domains() == 1;
+        if domains.domains() > 1 && crowded.iter().any(is_in_one) {
+            manager.note_repair(RepairEvent::Spreading);
+        }
         let looked = began.elapsed();
         if !crowded.is_empty() {
             let balanced = self.balance(&table, &crowded).await;

@@ -12,8 +12,11 @@ pub fn by_path(path: &str) -> Option<v1::FileSelector> {
     Some(v1::FileSelector { by: Some(By::Path(path.into())), version: None })
 }
 
+/// With three copies, however many nodes there are.
 pub async fn bucket(client: &mut Client, name: &str) {
-    let request = v1::CreateBucketRequest { mutation: mutation(), name: name.into(), ..Default::default() };
+    let policy = Some(v1::Policy { target: 3, ..Default::default() });
+    let request =
+        v1::CreateBucketRequest { mutation: mutation(), name: name.into(), policy, ..Default::default() };
     client.create_bucket(request).await.unwrap();
 }
 

@@ -68,6 +68,7 @@ impl Session {
             has_failed: self.replicas().repair_has_met(RepairEvent::CopyFailed),
             has_unplaced: self.replicas().repair_has_met(RepairEvent::Unplaced),
             has_delayed: self.replicas().repair_has_met(RepairEvent::Delayed),
+            is_spreading: self.replicas().repair_has_met(RepairEvent::Spreading),
         };
         facts.host_names.extend(status.nodes.iter().filter_map(|node| {
             let life = self.parts().registry.life(&NodeId::new(node.node_id.as_str()).ok()?)?;
