@@ -25,6 +25,7 @@ HERE = Path(__file__).resolve().parent
 PACKAGES = ["dfs-client", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport"]
 # Callers build these with `..Default::default()`, as the SDK's documentation asks, so they may gain fields.
 OPEN_STRUCTS = re.compile(r"dfs_client::(\w+Options|Listing|Condition)")
+GENERATED = "dfs_proto::v1::"
 ELIDED_LIFETIME = re.compile(r"&(?!')|'_\b")
 DERIVED = {"Debug": "std::fmt::Debug", "Hash": "std::hash::Hash", "Error": "std::error::Error"}
 DERIVED |= {"Serialize": "serde::Serialize", "Deserialize": "serde::de::DeserializeOwned"}
@@ -162,7 +163,9 @@ def data_type(scope: Scope, item: Item, path: str) -> Iterator[Check]:
     scope, rest = scope.enter(item.head)
     scope.own = path + (f"<{', '.join(scope.names())}>" if scope.parameters else "")
     if item.kind == "type":
-        yield path, scope.function([f"v: {scope.own}"], scope.absolute(rest[1:]), "v")
+        # An alias in the generated module names a message, which the sources do not declare.
+        module = GENERATED if path.startswith(GENERATED) else ""
+        yield path, scope.function([f"v: {scope.own}"], module + scope.absolute(rest[1:]), "v")
         return
     derives = re.findall(r"\w+(?=[,)])", "".join(re.findall(r"\[derive(\(.*?\))", item.attributes)))
     if traits := " + ".join(sorted(DERIVED[name] for name in derives if name in DERIVED)):
