@@ -207,7 +207,9 @@ def trait(scope: Scope, item: Item, path: str) -> Iterator[Check]:
         if member.kind == "fn" and member.body is None:
             inner, (parameters, *result) = scope.enter(member.head)
             arguments = [inner.absolute(p) if ":" in p else text(p) for p in split(parameters.tokens, ",")]
-            required.append(inner.function(arguments, inner.absolute(result[1:]), "loop {}", name=member.name))
+            returned = inner.absolute(result[1:])
+            body = "async { loop {} }" if returned.startswith("impl Future") else "loop {}"
+            required.append(inner.function(arguments, returned, body, name=member.name))
     if all(token in (":", "+", "Send", "Sync", "'static") for token in supertraits):
         yield f"impl {path}", f"struct S; impl {path} for S {{ {' '.join(required)} }}"
 
