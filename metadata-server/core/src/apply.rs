@@ -8,7 +8,9 @@ use dfs_types::{DfsError, ErrorCode, Position};
 
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::ops::ctx::Fault;
-pub use crate::rules::features::{LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, require_level};
+pub use crate::rules::features::{
+    LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, require_level,
+};
 
 /// The only entry format there is.
 pub const ENTRY_FORMAT: u32 = 1;
