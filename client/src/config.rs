@@ -180,8 +180,8 @@ impl Config {
         }
         let looked: Vec<String> = candidates.iter().map(|path| path.display().to_string()).collect();
         Err(invalid(format!(
-            "no cluster is configured (looked for {}); start one with `dfsctl dev up`, or name a dfsctl.toml \
-             with --config or DFSCTL_CONFIG",
+            "no cluster is configured (looked for {}); start one with `dfsctl serve DIR` or `dfsctl dev up`, or name a \
+             dfsctl.toml with --config or DFSCTL_CONFIG. That of another user's `dfsctl serve` is in DIR/metadata",
             looked.join(", ")
         )))
     }

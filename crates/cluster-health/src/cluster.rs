@@ -45,7 +45,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
         found.push(Finding::problem("worker_paused", format!("the worker {} is paused", pause.name), remedy));
     }
     if status.nodes.iter().all(|node| node.state() == v1::NodeState::Removed) {
-        let remedy = "start one, or add a disk to a machine with `dfsctl disk add DIR`";
+        let remedy = "start one, or add a disk to a machine with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)";
         found.push(Finding::warning("no_nodes", "there are no chunk servers", remedy));
     }
     found

@@ -62,7 +62,7 @@ fn no_target(status: &v1::ClusterStatusResponse) -> Finding {
         status.nodes.iter().filter(takes_chunks).count(),
         status.nodes.len()
     );
-    let remedy = "start the chunk servers that are down, or add a disk with `dfsctl disk add DIR`";
+    let remedy = "start the chunk servers that are down, or add a disk with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)";
     Finding::problem("repair_no_target", message, remedy)
 }
 

@@ -94,7 +94,11 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
             ));
         }
         v1::DiskState::Full if node.state() == v1::NodeState::Up => {
-            let more = if has_joined { "a disk with `dfsctl disk add DIR`" } else { "a chunk server" };
+            let more = if has_joined {
+                "a disk with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)"
+            } else {
+                "a chunk server"
+            };
             let remedy =
                 format!("add {more}, or free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`");
             found.push(Finding::problem("node_full", format!("chunk server {name} is full"), remedy));

@@ -50,7 +50,8 @@ impl Session {
         Err(DfsError::new(
             ErrorCode::NoSpace,
             format!(
-                "a chunk of {sealed_length} bytes needs space {lack} (full: {names}): delete files or add chunk servers"
+                "a chunk of {sealed_length} bytes needs space {lack} (full: {names}): delete files or add chunk servers. \
+                 Deleted files keep their space until the trash is purged"
             ),
         ))
     }
