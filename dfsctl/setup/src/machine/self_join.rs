@@ -57,7 +57,7 @@ pub(super) async fn join(
             v1::ApproveJoinRequest { fingerprint: fingerprint.to_vec().into(), ..Default::default() };
         if offer.metadata_port != 0 {
             request.envelope =
-                envelope::seal(&envelope_key.public()[..], &fingerprint, master.text.as_bytes())?.into();
+                envelope::seal(envelope_key.public(), &fingerprint, master.text.as_bytes())?.into();
         }
         request.mac = approval_mac(&master.current, &request.transcript()).to_vec().into();
         let approved = client.approve_join(&request).await;

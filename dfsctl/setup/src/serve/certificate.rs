@@ -80,7 +80,7 @@ mod tests {
         let key = write("privkey.pem", &issued.key_pem);
         let found = find().unwrap();
         assert_eq!((found.chain, found.key, found.ca), (chain, key, None));
-        let ca = write("ca.pem", authority.cert_pem().as_ref());
+        let ca = write("ca.pem", authority.cert_pem());
         assert_eq!(find().unwrap().ca, Some(ca));
 
         let both = write("site.pem", &format!("{}{}", issued.key_pem, issued.cert_pem));
