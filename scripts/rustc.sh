@@ -8,7 +8,8 @@ if [[ " $* " == *" --test "* ]]; then exec "${@/#opt-level=1/opt-level=0}"; fi
 
 # Two pieces that are optimized once take a third less time than sixteen that are optimized twice. A profile cannot turn the
 # second pass off for single crates. Incremental compilation needs its many pieces, and one's own settings count.
+# Inlining only small functions saves another fifth.
 if [[ " $* " == *" opt-level=1 "* && ! " $* " =~ \ (incremental|codegen-units|lto)[=\ ] ]]; then
-  exec "$@" -C codegen-units=2 -C lto=off
+  exec "$@" -C codegen-units=2 -C lto=off -C llvm-args=-inline-threshold=25 -C llvm-args=-inlinehint-threshold=75
 fi
 exec "$@"
