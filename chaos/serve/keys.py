@@ -69,6 +69,9 @@ for variables, name in [
 print("  without variables a pair is generated")
 with serving(DFS_BUCKETS="photos, backups", DFS_ROOT_USER="", DFS_SERVE_PLAIN_HTTP="", DFS_SERVE_CERTIFICATE=""):
     generated = Holder()
+    reference = (Path(__file__).parents[2] / "docs/reference/dfsctl.md").read_text()
+    greeting = next(json.loads(line) for line in LOG.read_text().splitlines() if '"s3_url"' in line)
+    assert set(greeting) == set(reference.split("| `serve` | ")[1].split(";")[0].split())
     assert str(S3_ENV) in LOG.read_text() and generated.pair[1] not in LOG.read_text()
     assert S3_ENV.stat().st_mode & 0o077 == 0
     assert [bucket["Name"] for bucket in generated.s3.list_buckets()["Buckets"]] == ["backups", "photos"]

@@ -163,6 +163,8 @@ const SHOWN: &[(&str, &str)] = &[
 /// one. `gateway-operation` runs `cluster check`, `import-from-minio` the imports, and `join` the commands that set machines up.
 /// The scenarios of the web console run `dev console`, and `mount-faults` runs `mount` and `spool`.
 const NOT_SHOWN: &[&str] = &[
+    // `serve-keys` compares its fields with the row.
+    "serve",
     "bench s3",
     "bench cid",
     // It never ends.

@@ -8,12 +8,14 @@ use anyhow::Result;
 use super::Scenario;
 use crate::cluster::{binaries, checked};
 use crate::faults::needs;
+use crate::scenario::Tier;
 
 pub const SUPERVISION: Scenario = Scenario {
     name: "serve",
     about: "serve restarts dead servers, outlasts kill -9, runs as PID 1 of any user, takes more disks and another host, and \
             refuses folders that are not its own.",
     run: |_| run_script("supervision.py"),
+    tier: Tier::Ci,
     ..Scenario::DEFAULT
 };
 
