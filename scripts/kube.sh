@@ -57,6 +57,7 @@ check_machine() {
   [ -d /sys/fs/cgroup/memory ] || lack "scripts/kube.sh needs cgroup v1 (boot with systemd.unified_cgroup_hierarchy=0)"
   [ -w /sys/fs/cgroup/memory ] || lack "/sys/fs/cgroup is read-only (a container needs --privileged)"
   command -v apt-get >/dev/null || lack "scripts/kube.sh needs Debian: there is no apt-get"
+  # shellcheck disable=SC2154 # kube/sandbox.sh sets it.
   "${isolated[@]}" --net true || lack "root may not make namespaces here (a container needs --privileged)"
   for pair in ip:iproute2 iptables:iptables conntrack:conntrack jq:jq openssl:openssl pgrep:procps; do
     command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
