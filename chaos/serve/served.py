@@ -111,6 +111,7 @@ def run_cases(*cases):
             try:
                 case()
             except Exception:
-                os.write(2, Path("serve.log").read_bytes()[-6000:])
+                with suppress(FileNotFoundError):
+                    os.write(2, Path("serve.log").read_bytes()[-6000:])
                 raise
             print(f"ok: {case.__name__}", flush=True)

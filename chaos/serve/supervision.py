@@ -67,13 +67,17 @@ def restarts():
 
 
 def another_user_as_pid_1():
-    """The user has no name and no home, and may be unable to reach the programs where they are."""
-    for folder in ("programs", "volume"):
-        Path(folder).mkdir()
+    """The user has no name and no home. The programs and TMPDIR may lie in private folders, so it gets them in /mnt."""
+    for folder in ("programs", "volume", "private/volume"):
+        Path(folder).mkdir(parents=True)
     Path().chmod(0o755)
+    Path("private").chmod(0o700)
     run("mount", "--bind", Path(DFSCTL).resolve().parent, "programs")
-    user = ["setpriv", "--reuid=54321", "--regid=54321", "--clear-groups", "env", "HOME=/", "programs/dfsctl"]
-    assert b"chown 54321" in checked(*user, "serve", "volume", code=None, timeout=60).stderr
+    user = ["unshare", "--mount", "sh", "-c", 'mount --rbind . /mnt && cd /mnt && exec "$@"', "sh"]
+    user += ["setpriv", "--reuid=54321", "--regid=54321", "--clear-groups", "env", "HOME=/", "programs/dfsctl"]
+    for folder, text in (("private/volume", "user 54321 may not enter /mnt/private,"), ("volume", "chown 54321")):
+        said = checked(*user, "serve", folder, code=None, timeout=60, text=True).stderr
+        assert text in said, said
     Path("volume").chmod(0o1777)
     server = serve("volume", program=["unshare", "--pid", "--fork", "--mount-proc", *user])
     Ledger("volume").put()

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
 use tokio::time::{Instant, sleep};
 
 use super::manifest::{FORMAT, Label};
@@ -131,7 +133,20 @@ pub(super) fn inspect(path: &Path) -> Result<Contents, CliError> {
     }
     match label.and_then(|label| Ok(serde_json::from_value(label)?)) {
         Ok(label) => Ok(Contents::Labelled(label)),
-        Err(error) => Ok(Contents::Unusable(CliError::io(format!("reading {}", file.display()), error))),
+        Err(error) => Ok(Contents::Unusable(unreadable_label(&file, user, error))),
+    }
+}
+
+fn unreadable_label(file: &Path, user: u32, error: std::io::Error) -> CliError {
+    let is_closed = |dir: &&Path| access(*dir, Access::EXEC_OK) == Err(Errno::ACCESS);
+    match file.ancestors().skip(1).filter(is_closed).last() {
+        Some(dir) => {
+            CliError::io(format!("user {user} may not enter {}, to reach its data", dir.display()), error)
+                .with_hint(
+                    "run this as the owner of that folder, or mount the disk where this user can reach it",
+                )
+        }
+        None => CliError::io(format!("reading {}", file.display()), error),
     }
 }
 
