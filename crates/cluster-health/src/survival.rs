@@ -35,7 +35,7 @@ pub(crate) fn quorum_survives(
 ) -> v1::FailuresSurvived {
     let host_names = &facts.host_names;
     let voters = status.members.iter().filter(|member| member.voter);
-    let running: Vec<&v1::Member> = voters.clone().filter(|member| member.reachable).collect();
+    let running: Vec<&v1::Member> = voters.clone().filter(|member| member.counts_for_quorum()).collect();
     let spare = running.len().saturating_sub(voters.count() / 2 + 1);
 
     let nodes = || status.nodes.iter().filter(|node| node.state() != v1::NodeState::Removed);

@@ -134,8 +134,9 @@ fn surplus(
     let mut members: Vec<String> = dropped.map(|member| member.name.clone()).collect();
     members.sort();
     members.dedup();
-    let votes =
-        |pod: &String| status.members.iter().any(|one| one.name == *pod && one.voter && one.reachable);
+    let votes = |pod: &String| {
+        status.members.iter().any(|one| one.name == *pod && one.voter && one.counts_for_quorum())
+    };
     if let Some(pod) = release.metadata.pods().find(|pod| !members.is_empty() && !votes(pod)) {
         return Err(refusal(format!(
             "{pod} would be one of the members that are left, and does not vote now"

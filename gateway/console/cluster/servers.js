@@ -75,6 +75,13 @@ export function nodeRow(node, machine, actions) {
   };
 }
 
+/** @param {dfs.Member} member */
+function memberState({ reachable, writeStalledMs, lagging }) {
+  if (!reachable) return badge("Unreachable", "bad");
+  if (Number(writeStalledMs)) return badge("Disk hangs", "bad");
+  return lagging ? badge("Lagging", "warn") : badge("Up", "ok");
+}
+
 /** @param {dfs.Member} member @returns {ServerRow} */
 export function memberRow(member) {
   const { name, address, leader, voter, disk } = member;
@@ -84,7 +91,7 @@ export function memberRow(member) {
       `Metadata server · ${leader ? "leader" : voter ? "follower" : "learner"}`,
       whereabouts(address),
     ]),
-    state: member.reachable ? badge("Up", "ok") : badge("Unreachable", "bad"),
+    state: memberState(member),
     disk: disk && html`<div class="usage">${bytes(disk.free)} free</div>`,
     version: version(member),
   };

@@ -37,7 +37,7 @@ function capacity(status) {
 function servers(status) {
   const nodes = nodesOf(status);
   const alive = nodes.filter(({ isAlive }) => isAlive).length;
-  const reachable = status.members.filter((member) => member.reachable).length;
+  const reachable = status.members.filter((member) => member.reachable && !Number(member.writeStalledMs)).length;
   const strip = nodes.map(({ nodeId, isAlive }) => html`<i class=${isAlive ? "ok" : "bad"} title=${nodeId} />`);
   return figure(
     withUnit(alive, `of ${nodes.length}`),

@@ -19,7 +19,9 @@ pub(crate) async fn settle(client: &Client, context: &Context) -> Result<Vec<Str
     local.retain(|server| server.identity.cluster == cluster);
     let surplus = surplus(&status.members)?;
     if !surplus.is_empty() {
-        remove::carry_out(&RemovalPlan::of_servers(&surplus, &status), client, false, context).await?;
+        let plan = RemovalPlan::of_servers(&surplus, &status);
+        remove::carry_out(&plan, remove::check(&plan, client, context.output).await?, client, context)
+            .await?;
         let names = format::printable(&surplus.join(" "));
         lines.push(format!("removed {names}: three machines have the metadata now"));
         if !local.iter().any(|server| server.name() == surplus[0]) {
@@ -63,11 +65,12 @@ fn surplus(members: &[v1::Member]) -> Result<Vec<String>, CliError> {
     if leaving.is_empty() || !has_grown(members) {
         return Ok(Vec::new());
     }
-    if let Some(silent) = staying.iter().find(|member| member.voter && !member.reachable) {
+    if let Some(silent) = staying.iter().find(|member| member.voter && !member.counts_for_quorum()) {
         let error = CliError::failed(format::printable(&format!(
-            "the joins are approved, but {} keeps several members, and the cluster stops with it, because {} does not answer",
+            "the joins are approved, but {} keeps several members, and the cluster stops with it, because {} {}",
             host_of(&leaving[0].address),
-            silent.name
+            silent.name,
+            if silent.reachable { "does not keep up with the leader" } else { "does not answer" }
         )));
         return Err(CliError { exit: Exit::Unavailable, ..error }
             .with_hint("start or remove that one, and give the same command again"));

@@ -7,6 +7,7 @@ use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode,
     Options,
 };
+use server_kit::write_stalls::WriteStalls;
 
 use super::damage::Damage;
 use super::sizing::Sizing;
@@ -52,6 +53,7 @@ pub struct StoreOptions {
     pub(super) compression: Compression,
     cache: Cache,
     pub(crate) damage: Damage,
+    pub(crate) stalls: WriteStalls,
     /// How many files each database may keep open.
     open_files: i32,
     sizing: Sizing,
@@ -82,6 +84,7 @@ impl StoreOptions {
             // the room until newer ones come, also if their table was merged meanwhile and is gone.
             cache: Cache::new_hyper_clock_cache(block_cache_bytes, 0),
             damage: Damage::default(),
+            stalls: WriteStalls::default(),
             open_files: most_open_files(server_kit::open_files()),
             sizing: Sizing::new(parallel::cores(), block_cache_bytes),
             base,

@@ -1,7 +1,8 @@
 //! A leader that cannot do its work passes the lead on. The others do not notice it by themselves, because they still hear
-//! it. There are two reasons:
+//! it. There are three reasons:
 //!
 //! - Its disk is full, so it takes no new entry. A member can get into the lead with a disk that is nearly full.
+//! - The writes of its state hang, so it answers nothing. If those of its log do, it falls silent by itself (`log_store.rs`).
 //! - Its entries reach no majority although small messages do. This happens where a router drops large packets.
 //!
 //! Another member has to be able to do better. So a majority without this member must answer, have room, and need no whole
@@ -69,7 +70,10 @@ pub async fn watch(
         let now = raft.metrics().borrow().clone();
         let waits = standstill.look(&now, Instant::now());
         let leads = now.state == ServerState::Leader;
-        let why = match (leads, space.is_full()) {
+        let state_hangs = space.is_stalled() && greeter.rollback_guard.log.syncing_for().is_none();
+        let cannot_write = space.is_full() || state_hangs;
+        let why = match (leads, cannot_write) {
+            (true, true) if state_hangs => "its disk hangs",
             (true, true) => "its disk is full",
             (true, false) if waits >= TOO_LONG => "its entries do not reach a majority",
             _ => {
@@ -78,12 +82,12 @@ pub async fn watch(
                 continue;
             }
         };
-        if Instant::now() < not_before || !(space.is_full() || is_heard_promptly(&raft).await) {
+        if Instant::now() < not_before || !(cannot_write || is_heard_promptly(&raft).await) {
             continue;
         }
         // The entry may have arrived meanwhile.
         let now = raft.metrics().borrow().clone();
-        if !space.is_full() && standstill.look(&now, Instant::now()) < TOO_LONG {
+        if !cannot_write && standstill.look(&now, Instant::now()) < TOO_LONG {
             continue;
         }
         let purged = now.purged;
@@ -94,7 +98,7 @@ pub async fn watch(
             continue;
         }
         // Until now the entry has waited for them, not for this leader. It may be about to arrive.
-        if std::mem::take(&mut others_were_unable) && !space.is_full() {
+        if std::mem::take(&mut others_were_unable) && !cannot_write {
             standstill.since = Instant::now();
             continue;
         }
@@ -111,7 +115,8 @@ pub async fn watch(
 /// meanwhile, the snapshot would begin again. With much metadata it would never arrive.
 pub(super) fn takes_entries(answer: &v1::HelloResponse, purged: Option<LogId>) -> bool {
     let has_room = !answer.disk.as_ref().is_some_and(has_no_room);
-    has_room && purged.is_none_or(|purged| answer.last_log_index >= purged.index)
+    let can_write = has_room && answer.write_stalled_ms == 0;
+    can_write && purged.is_none_or(|purged| answer.last_log_index >= purged.index)
 }
 
 /// Delays the response to a heartbeat during a slow fsync, so that the leader does not blame its links.

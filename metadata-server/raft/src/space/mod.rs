@@ -27,6 +27,7 @@ use dfs_types::limits::DISK_LOOK_MS;
 use dfs_types::{DfsError, ErrorCode};
 use metrics::gauge;
 use server_kit::Shutdown;
+use server_kit::write_stalls::WriteStalls;
 
 pub use thresholds::SpaceSettings;
 use thresholds::{Ballast, ballast, full_below, is_full, worst};
@@ -45,6 +46,7 @@ pub struct Space {
     critical: AtomicBool,
     /// Looks take turns: each may make or drop the ballast.
     looking: Mutex<()>,
+    stalls: WriteStalls,
 }
 
 impl std::fmt::Debug for Space {
@@ -97,6 +99,7 @@ impl Space {
             full: AtomicBool::new(false),
             critical: AtomicBool::new(false),
             looking: Mutex::new(()),
+            stalls: WriteStalls::default(),
         }
     }
 
@@ -108,6 +111,15 @@ impl Space {
     /// The device of the data directory; empty if it is not known.
     pub fn device(&self) -> &str {
         &self.device
+    }
+
+    /// The pending writes of log and state. They need no probe, because cluster time makes an entry every second.
+    pub fn stalls(&self) -> &WriteStalls {
+        &self.stalls
+    }
+
+    pub fn is_stalled(&self) -> bool {
+        self.stalls.stalled_for().is_some()
     }
 
     /// This server may take no entry.

@@ -52,15 +52,13 @@ impl AppendQueue {
         !std::mem::replace(&mut waiting.has_writer, true)
     }
 
-    /// Leaves the commit index to the writer. False: there is none.
+    /// The same for the commit index.
     #[must_use]
     pub(super) fn push_committed(&self, committed: LogId) -> bool {
         let mut waiting = self.waiting();
-        if waiting.has_writer {
-            waiting.committed = Some(committed);
-            waiting.submitted += 1;
-        }
-        waiting.has_writer
+        waiting.committed = Some(committed);
+        waiting.submitted += 1;
+        !std::mem::replace(&mut waiting.has_writer, true)
     }
 
     /// Writes until nothing waits. Blocks.
@@ -126,13 +124,12 @@ mod tests {
     #[test]
     fn what_comes_during_a_write_shares_the_next_one() {
         let queue = AppendQueue::default();
-        assert!(!queue.push_committed(entry(0).log_id));
         assert!(queue.push(vec![entry(1)], IOFlushed::noop()));
         let mut writes = Vec::new();
         queue.write_all(|entries, committed| {
             if writes.is_empty() {
                 assert!(!queue.push(vec![entry(2)], IOFlushed::noop()));
-                assert!(queue.push_committed(entry(1).log_id));
+                assert!(!queue.push_committed(entry(1).log_id));
                 assert!(!queue.push(vec![entry(3)], IOFlushed::noop()));
             }
             assert!(queue.written(|| false).now_or_never().is_none());
@@ -144,6 +141,7 @@ mod tests {
         assert_eq!(writes, [(vec![1], None), (vec![2, 3], Some(1))]);
         assert_eq!(queue.writing_for(), None);
         queue.written(|| false).now_or_never().unwrap().unwrap();
+        assert!(queue.push_committed(entry(3).log_id), "the writer has ended");
     }
 
     #[tokio::test]

@@ -122,6 +122,11 @@ impl LogStore {
         tokio::task::spawn_blocking(move || work(&log)).await.map_err(io::Error::other)?
     }
 
+    fn start_writer(&self) {
+        let log = Arc::clone(&self.log);
+        tokio::task::spawn_blocking(move || log.queue.write_all(|new, committed| log.append(new, committed)));
+    }
+
     /// Returns when the entries before the index `end` are synced, as far as they were appended.
     async fn synced_before(&self, end: u64) -> io::Result<()> {
         self.log.queue.written(|| self.bounds().last.next_index() >= end).await
@@ -193,6 +198,7 @@ impl Log {
 
     /// All writes go this way while the member runs. They are synced.
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
+        let _pending = self.space.stalls().begin();
         self.space.before_write();
         self.db.write_opt(batch, &synced()).map_err(|error| {
             self.space.failed(&error);
@@ -215,6 +221,7 @@ impl Log {
 
     /// Not synced, because a member hears this from the leader again. The sync of the next append makes it durable.
     fn save_committed(&self, committed: LogId) -> io::Result<()> {
+        let _pending = self.space.stalls().begin();
         self.db.put(COMMITTED, encode(&committed)).map_err(io::Error::other)
     }
 
@@ -250,6 +257,8 @@ impl Log {
     }
 
     fn save_vote(&self, vote: Vote) -> io::Result<()> {
+        // The witness may be on another disk than the log.
+        let _pending = self.space.stalls().begin();
         let mut batch = WriteBatch::default();
         batch.put(VOTE, encode(&vote));
         self.write(batch)?;
@@ -357,8 +366,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
         self.synced_before(committed.index + 1).await?;
-        // During the fsync of a later entry, a write of its own would block this thread.
-        if self.log.queue.push_committed(committed) { Ok(()) } else { self.log.save_committed(committed) }
+        // Even a write without fsync blocks on a frozen file system, and this thread may have to answer Hello.
+        if self.log.queue.push_committed(committed) {
+            self.start_writer();
+        }
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
@@ -377,10 +389,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let new: Vec<Entry> = entries.into_iter().collect();
         self.log.accept(&new);
         if self.log.queue.push(new, callback) {
-            let log = Arc::clone(&self.log);
-            tokio::task::spawn_blocking(move || {
-                log.queue.write_all(|new, committed| log.append(new, committed))
-            });
+            self.start_writer();
         }
         Ok(())
     }

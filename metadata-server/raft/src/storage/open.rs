@@ -114,7 +114,7 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
     }
     // On a disk that is nearly full this deletes the ballast, so that the databases have room.
     settings.space.look().map_err(failed)?;
-    let mut options = StoreOptions::new(settings.compression, settings.block_cache_bytes);
+    let mut options = store_options(settings);
     let fresh = !PARTS.iter().any(|part| dir.join(part).exists());
     let found = match Identity::read(dir) {
         Ok(Some(identity)) => {
@@ -138,7 +138,7 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
             );
             set_aside(dir).map_err(failed)?;
             // Damage that was found in the old databases says nothing about the new ones.
-            options = StoreOptions::new(settings.compression, settings.block_cache_bytes);
+            options = store_options(settings);
             None
         }
     };
@@ -149,6 +149,12 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
         })?,
     };
     Ok(Opened { identity, log, state, options, closed })
+}
+
+fn store_options(settings: &RaftSettings) -> StoreOptions {
+    let mut options = StoreOptions::new(settings.compression, settings.block_cache_bytes);
+    options.stalls = settings.space.stalls().clone();
+    options
 }
 
 /// Refuses a directory whose identity a start would refuse. It changes nothing and needs no lock. False: it was never formatted.

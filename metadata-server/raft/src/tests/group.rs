@@ -20,7 +20,7 @@ use transport::{
     Authority, ChannelPool, Dialer, Identity, ListenLimits, Role, ServeOptions, Tls, TlsListener,
 };
 
-use super::lossy::{self, Losses, Room};
+use super::lossy::{self, HungDisk, Losses, Room};
 use super::toy::{Toy, hash, tick, total};
 use crate::kv::Compression;
 use crate::space::Space;
@@ -167,9 +167,14 @@ impl Group {
     pub(super) async fn copy_of_disk(&mut self, name: &str) -> TestFolder {
         let copy = TestFolder::create();
         self.kill(name).await;
-        copy_all(self.places[name].dir.path(), copy.path());
+        copy_all(self.places[name].dir.path(), copy.path()).unwrap();
         self.start(name).await;
         copy
+    }
+
+    pub(super) fn hang_disk(&self, name: &str) -> HungDisk {
+        let (room, space) = &self.rooms[name];
+        room.hang(space)
     }
 
     pub(super) fn wipe(&mut self, name: &str) {
@@ -283,14 +288,15 @@ impl Group {
     }
 }
 
-fn copy_all(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for file in fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
+pub(super) fn copy_all(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for file in fs::read_dir(from)? {
+        let file = file?;
         let target = to.join(file.file_name());
-        match file.file_type().unwrap().is_dir() {
-            true => copy_all(&file.path(), &target),
-            false => drop(fs::copy(file.path(), target).unwrap()),
+        match file.file_type()?.is_dir() {
+            true => copy_all(&file.path(), &target)?,
+            false => drop(fs::copy(file.path(), target)?),
         }
     }
+    Ok(())
 }

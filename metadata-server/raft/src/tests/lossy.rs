@@ -1,4 +1,4 @@
-//! Faults of a group in one process: a network that loses large messages or is slow, and disks that fill up.
+//! Faults of a group in one process: a network that loses large messages or is slow, and disks that fill up or hang.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,7 +11,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
 use bytes::BytesMut;
-use dfs_types::limits::GIB;
+use dfs_types::limits::{GIB, MIB};
 use futures::StreamExt as _;
 use prost::Message as _;
 use transport::PeerIdentity;
@@ -53,6 +53,11 @@ impl Losses {
         let mut links = self.links.lock().unwrap();
         links.insert((one.into(), other.into()), largest);
         links.insert((other.into(), one.into()), largest);
+    }
+
+    /// All requests of one member to another vanish. Those in the other direction get their responses.
+    pub(super) fn cut(&self, from: &str, to: &str) {
+        self.links.lock().unwrap().insert((from.into(), to.into()), 0);
     }
 
     pub(super) fn heal(&self) {
@@ -129,23 +134,47 @@ pub(super) async fn pass(
 
 /// A disk of 1 GiB of which a test says how much is free.
 #[derive(Clone)]
-pub(super) struct Room(Arc<AtomicU64>);
+pub(super) struct Room {
+    free: Arc<AtomicU64>,
+    hangs: Arc<AtomicBool>,
+}
+
+/// The disk works again when this is dropped.
+pub(super) struct HungDisk(Room);
+
+impl Drop for HungDisk {
+    fn drop(&mut self) {
+        self.0.leave(GIB);
+        self.0.hangs.store(false, Ordering::Relaxed);
+    }
+}
 
 impl Room {
     pub(super) fn new(reserve_bytes: u64) -> (Self, Arc<Space>) {
-        let room = Self(Arc::new(AtomicU64::new(GIB)));
+        let room = Self { free: Arc::new(AtomicU64::new(GIB)), hangs: Arc::default() };
         let settings = SpaceSettings { reserve_bytes: Some(reserve_bytes), ballast_bytes: Some(0) };
         (room.clone(), Arc::new(Space::on(Box::new(room), settings)))
     }
 
     pub(super) fn leave(&self, bytes: u64) {
-        self.0.store(bytes, Ordering::Relaxed);
+        self.free.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Near the critical threshold each write first asks for the free space, and that is where it blocks.
+    pub(super) fn hang(&self, space: &Space) -> HungDisk {
+        self.leave(60 * MIB);
+        space.look().unwrap();
+        self.hangs.store(true, Ordering::Relaxed);
+        HungDisk(self.clone())
     }
 }
 
 impl Volume for Room {
     fn disks(&self) -> io::Result<Vec<Disk>> {
-        Ok(vec![Disk { free: self.0.load(Ordering::Relaxed), total: GIB }])
+        while self.hangs.load(Ordering::Relaxed) {
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        Ok(vec![Disk { free: self.free.load(Ordering::Relaxed), total: GIB }])
     }
 
     fn ballast(&self) -> io::Result<u64> {

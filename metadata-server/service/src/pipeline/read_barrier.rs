@@ -57,11 +57,13 @@ impl Operations {
         let consensus = &self.parts.consensus;
         let question =
             |limit| Call::new(Who::Principal(PrincipalId::default(), CredentialId([0; 16])), limit);
+        consensus.ensure_not_hung()?;
+        consensus.ensure_not_apart()?;
         if self.leads() {
             consensus.read(question(limit).deadline).await?;
             return Ok(ReadBarrier::Leader);
         }
-        if !consensus.state_is_sound() {
+        if !consensus.state_is_sound() || consensus.is_stalled() {
             return Err(DfsError::new(
                 ErrorCode::Unavailable,
                 "this member doubts its state: ask the leader",
