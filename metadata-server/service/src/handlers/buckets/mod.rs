@@ -10,3 +10,4 @@ mod import;
 mod lifecycle;
 mod policy_document;
 mod policy_estimate;
+mod policy_scope;

@@ -11,7 +11,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::PolicyTest;
 use dfs_types::ids::from_hex;
 use dfs_types::limits::MAX_POLICY_BYTES;
-use dfs_types::{DfsError, ErrorCode, PrincipalId};
+use dfs_types::{DfsError, ErrorCode, PrincipalId, Step};
 use metadata_core::apply::{RELEASE_0_9, require_level};
 use metadata_core::authz::policies::{
     DELIMITER, FACTS, TAG_FACT, VARIABLES, fits, is_of_level_9, substituted,
@@ -89,13 +89,24 @@ fn statement(kv: &dyn KvRead, bucket: &str, read: &Statement) -> Result<v1::Poli
         }
     }
     let resources = read.resource.0.iter().map(|text| resource(bucket, text));
-    Ok(v1::PolicyStatement {
+    let statement = v1::PolicyStatement {
         denies,
         principals: principals(kv, denies, &read.principal)?,
         actions: actions(denies, &read.action.0)?,
         resources: resources.collect::<Result<_, _>>()?,
         conditions,
-    })
+    };
+    for (text, pattern) in read.action.0.iter().zip(&statement.actions) {
+        super::policy_scope::check(bucket, &statement, text, &named_by(pattern)).map_err(refused)?;
+    }
+    Ok(statement)
+}
+
+fn named_by(pattern: &str) -> Vec<S3Action> {
+    let is_named = |action: &S3Action| {
+        fits(pattern, &action.as_str().to_ascii_lowercase()) || IMPLIED.contains(&(pattern, *action))
+    };
+    S3Action::ALL.iter().copied().filter(is_named).collect()
 }
 
 fn principals(kv: &dyn KvRead, denies: bool, read: &Principal) -> Result<Vec<Bytes>, DfsError> {
@@ -149,10 +160,9 @@ fn actions(denies: bool, texts: &[String]) -> Result<Vec<String>, DfsError> {
         let beside = IMPLIED.iter().find(|(name, _)| name == pattern).map(|(_, action)| action);
         match (fitting, beside) {
             (Some(action), _) if !pattern.contains('*') && !denies && action.is_for_managers() => {
-                return Err(refused(format!(
-                    "{text} is for those who manage the bucket: `dfsctl bucket share BUCKET USER --manage` lets \
-                     others do it"
-                )));
+                let remedy = ": `dfsctl bucket share BUCKET USER --manage` lets others do it";
+                let error = refused(format!("{text} is for those who manage the bucket"));
+                return Err(error.with_remedy(remedy, [Step::new("add_manager", &[])]));
             }
             (Some(_), _) => {}
             (None, Some(needed)) => {
@@ -314,7 +324,6 @@ mod tests {
             r#"["s3:PutObject", "s3:AbortMultipartUpload"]"#,
             r#"["s3:GetObject", "s3:GetObjectRetention"]"#,
             r#""s3:Get*""#,
-            r#""s3:GetBucketLocation""#,
         ] {
             assert!(with("Action", actions).is_ok(), "{actions}");
         }
@@ -323,6 +332,46 @@ mod tests {
             assert_eq!(allowed.principals, [vec![0_u8; 16]], "{nobody}");
         }
         assert!(with("Resource", r#"["arn:aws:s3:::*", "arn:aws:s3:::*/*"]"#).is_ok());
+    }
+
+    /// A Deny of s3:DeleteObject on the bucket's own ARN was accepted, and protected nothing.
+    #[test]
+    fn every_action_needs_a_resource_of_its_kind() {
+        let read = |effect: &str, actions: &str, resources: &str, condition: &str| {
+            let actions: Vec<_> = actions.split(' ').map(|name| format!("s3:{name}")).collect();
+            let resources: Vec<_> = resources.split(' ').map(|name| format!("arn:aws:s3:::{name}")).collect();
+            read_in(&format!(
+                r#"{{"Statement": {{"Effect": "{effect}", "Principal": "*", "Action": {actions:?},
+                "Resource": {resources:?}, "Condition": {{{condition}}}}}}}"#
+            ))
+        };
+        for effect in ["Allow", "Deny"] {
+            for (actions, resources, needed) in [
+                ("DeleteObject", "photos", ":photos/*"),
+                ("DeleteObject", "photos/", ":photos/*"),
+                ("*Object", "photos", ":photos/*"),
+                ("ListBucket GetObject", "photos", ":photos/*"),
+                ("Put* AbortMultipartUpload", "photos", ":photos/*"),
+                ("GetObject ListBucket", "photos/*", ":photos"),
+                ("ListBucket*", "*/*", ":photos"),
+            ] {
+                let error = read(effect, actions, resources, "").expect_err(actions);
+                assert!(error.message.ends_with(needed), "{error}");
+            }
+            for (actions, resources) in [
+                ("GetObject ListBucket", "photos photos/a"),
+                ("GetObject ListBucket", "photos*"),
+                ("GetBucketLocation", "photos"),
+                ("*", "photos"),
+                ("*", "photos/*"),
+            ] {
+                read(effect, actions, resources, "").expect(actions);
+            }
+        }
+        let prefix = r#""StringLike": {"s3:prefix": "secret/*"}"#;
+        assert!(read("Deny", "ListBucket", "photos", prefix).is_ok());
+        assert!(read("Deny", "ListBucket GetObject", "photos photos/*", prefix).is_err());
+        assert!(read("Deny", "*", "photos/*", prefix).is_err());
     }
 
     #[test]
