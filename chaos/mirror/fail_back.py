@@ -1,5 +1,6 @@
 """Fail-backs, and mirrors whose source goes back. Arguments name single cases. SEED and ROUNDS steer `at_random`."""
 
+import itertools
 import os
 import random
 import socket
@@ -14,6 +15,7 @@ from helpers import until
 from sites import fail_back, forget_checkpoints, mirror, mirrored, site, standby
 
 SIX = {name: f"first {name}" for name in "abcdef"}
+BUCKET_OPTIONS = [[], ["--versioning", "on"], ["--keep", "0"]]
 
 
 def stops(bucket, code, words, *flags):
@@ -171,6 +173,38 @@ def renames_are_no_loss():
     mirror("renamed", "--delete", copied=3, deleted=3)
 
 
+def rename_folder(cluster, bucket, *names):
+    for old, new in itertools.pairwise(names):
+        cluster.run("mv", "-r", f"dfs://{bucket}/{old}/", f"dfs://{bucket}/{new}/")
+
+
+def names_that_the_standby_passed_through():
+    """The site's use of a middle name was a conflict, and so was its edit in a folder that was renamed and back."""
+    for number, options in enumerate(BUCKET_OPTIONS):
+        bucket = f"passed-{number}"
+        mirrored(bucket, SIX | {"first/x": "x", "home/y": "y", "home/z": "z"}, *options)
+        rename_folder(standby, bucket, "first", "middle", "last")
+        rename_folder(standby, bucket, "home", "away", "home")
+        fail_back(bucket, copied=1, deleted=1)
+        rename_folder(site, bucket, "last", "middle")
+        site.put(bucket, {"home/y": "second y"})
+        site.run("rm", f"dfs://{bucket}/home/z")
+        for _ in range(2):
+            fail_back(bucket, copied=0, deleted=0, only_at_site=1, changed_at_site=1, deleted_at_site=2)
+            forget_checkpoints()
+
+
+def renamed_back_after_a_fail_back():
+    """The delete at the site was the fail-back's own, so it does not outweigh the file's return."""
+    files = {f"in/{name}": content for name, content in SIX.items()}
+    mirrored("returned", files, "--versioning", "on")
+    standby.run("mv", "dfs://returned/in/a", "dfs://returned/out")
+    fail_back("dfs://returned/in/", deleted=1)
+    standby.run("mv", "dfs://returned/out", "dfs://returned/in/a")
+    fail_back("dfs://returned/in/", copied=1)
+    settles("returned", files)
+
+
 def made_anew():
     mirrored("anew", SIX)
     site.run("rm", "-r", "--purge", "--force", "dfs://anew/")
@@ -282,7 +316,7 @@ def change_at_random(rng, cluster, bucket, files, label, count):
 
 
 def one_random_round(rng, bucket):
-    options = rng.choice([[], ["--versioning", "on"], ["--keep", "0"]])
+    options = rng.choice(BUCKET_OPTIONS)
     base = {key: f"first {key}".ljust(20) for key in ["s1", "s2", "s3", "s4", "s5", "s6", "s7", "s8", *"abcdefgh"]}
     mirrored(bucket, base, *options)
     change_at_random(rng, site, bucket, base, "before", 3)
@@ -310,10 +344,53 @@ def one_random_round(rng, bucket):
     settles(bucket, merged)
 
 
+def reuse_names(rng, cluster, bucket, files, label):
+    """Mostly renames folders, among so few names that each is used again. Yields what it did."""
+    for step in range(rng.randint(2, 4)):
+        keys = sorted(key for key in files if "/" in key)
+        used, kind = {key[0] for key in keys}, rng.choice(["folder"] * 5 + ["put", "rm", "mv"])
+        free, target = sorted(set("pqrs") - used), f"{rng.choice('pqrs')}/{rng.choice('xy')}"
+        source = rng.choice(keys or [target])
+        if kind == "folder" and keys and free:
+            source, target = source[0], rng.choice(free)
+            rename_folder(cluster, bucket, source, target)
+            files.update({target + key[1:]: files.pop(key) for key in keys if key[0] == source})
+        elif kind == "rm" and keys:
+            cluster.run("rm", f"dfs://{bucket}/{source}")
+            del files[source]
+        elif kind == "mv" and source != target:
+            cluster.run("mv", f"dfs://{bucket}/{source}", f"dfs://{bucket}/{target}")
+            files[target] = files.pop(source)
+        else:
+            kind, files[target] = "put", f"{label} {step}".ljust(20)
+            cluster.put(bucket, {target: files[target]})
+        yield f"{label}: {kind} {source} {target}"
+
+
+def one_round_of_turns(rng, bucket):
+    """Only one side works at a time, so every conflict is a false one."""
+    files, options = SIX | {key: key.ljust(20) for key in ["p/x", "p/y"]}, rng.choice(BUCKET_OPTIONS)
+    mirrored(bucket, files, *options)
+    story = [f"{bucket} {options}"]
+    for turn in range(2):
+        for name, cluster in [("standby", standby), ("site", site)]:
+            story += reuse_names(rng, cluster, bucket, files, f"{name} {turn}")
+            report = fail_back(bucket, exits=(0, 4), failures=0)
+            assert (report["conflicts"], site.files(bucket)) == (0, files), f"{story}\n{report}"
+            if cluster is site or rng.random() < 0.5:
+                story.append("mirror")
+                mirror(bucket, "--delete")
+            if cluster is standby and rng.random() < 0.3:
+                story.append("no checkpoint")
+                forget_checkpoints()
+    assert standby.files(bucket) == files, story
+
+
 def at_random():
     seed = int(os.environ.get("SEED", "1"))
     for number in range(int(os.environ.get("ROUNDS", "4"))):
         one_random_round(random.Random(f"{seed} {number}"), f"random-{number}")
+        one_round_of_turns(random.Random(f"{seed} {number}"), f"turns-{number}")
 
 
 CASES = [
@@ -328,6 +405,8 @@ CASES = [
     emptied_site,
     emptied_standby,
     renames_are_no_loss,
+    names_that_the_standby_passed_through,
+    renamed_back_after_a_fail_back,
     made_anew,
     monitored,
     at_random,

@@ -32,13 +32,15 @@ class Cluster:
     def put(self, bucket, files, *flags):
         with tempfile.TemporaryDirectory() as folder:
             for key, content in files.items():
+                Path(folder, key).parent.mkdir(exist_ok=True)
                 Path(folder, key).write_text(content)
             self.run("put", "-r", f"{folder}/.", f"dfs://{bucket}/", *flags)
 
     def files(self, bucket):
         with tempfile.TemporaryDirectory() as folder:
             self.run("get", "-r", f"dfs://{bucket}/", folder, exits=(0, 3))
-            return {path.name: path.read_text() for path in Path(folder).rglob("*") if path.is_file()}
+            found = (path for path in Path(folder).rglob("*") if path.is_file())
+            return {str(path.relative_to(Path(folder, bucket))): path.read_text() for path in found}
 
     def dev(self, *args):
         return self.run("dev", "--data-dir", str(self.dir), *args)

@@ -10,6 +10,7 @@ mod fail_back;
 mod failover;
 mod files;
 mod history;
+mod key_changes;
 mod marker;
 mod pass;
 mod plan;

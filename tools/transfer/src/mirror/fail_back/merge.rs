@@ -105,14 +105,17 @@ impl<'a> Merge<'a> {
         if file.is_none() && (copied.is_none() || self.undelete) {
             return Ok(Step::Send);
         }
-        let mut base = self.base(&copy.path, &self.versions(&copy.path).await?, copy.version).await?;
+        let versions = self.versions(&copy.path).await?;
+        let (own_version, own_put) =
+            self.before_round_trip(file, copy, &versions).await?.unwrap_or((copy.version, put));
+        let mut base = self.base(&copy.path, &versions, own_version).await?;
         // A version that was restored at the standby has its old marker, and is a change all the same.
         if let Some(version) =
             copied.filter(|version| predates_pass || base.as_ref().is_none_or(|base| base.version < *version))
         {
             // So is one that is current again because a newer version or a delete marker was removed.
             let standby_changed = !predates_pass
-                && (put > copy.version || file.is_some_and(|file| self.was_mirrored(file, put)));
+                && (own_put > own_version || file.is_some_and(|file| self.was_mirrored(file, put)));
             if !standby_changed
                 && file.is_none_or(|file| file.version != version)
                 && self.site.had(version, (standby, copy), self.verified.as_ref()).await?
@@ -148,18 +151,66 @@ impl<'a> Merge<'a> {
             None => false,
         };
         let has_trace = !versions.is_empty() || at_standby.deleted > 0;
+        let is_new = self.is_new_at_site(file, base.as_ref(), &versions);
         // The standby had the key as of this position of the site, so no earlier delete there explains its lack.
         let synced = self.synced.as_ref().filter(|synced| at_standby.deleted > synced.destination_position);
         let mirrored =
             base.map_or(0, |base| base.version).max(synced.map_or(0, |synced| synced.source_position));
         Ok(if is_deleted || self.was_mirrored(file, at_standby.deleted) {
             Absence::Deleted
-        } else if has_trace && (predates_delete || at_site.deleted <= mirrored) {
+        } else if has_trace && !is_new && (predates_delete || at_site.deleted <= mirrored) {
             Absence::DeletedAnother
         } else {
             // After a delete at the site, the standby's was the mirror's, and this file is a new one.
             Absence::NeverHad
         })
+    }
+
+    /// Whether the site began to use the key after the standby had lost its last copy there, if it ever had one. What the standby
+    /// has deleted or renamed away was then another file. The site's file stays either way.
+    fn is_new_at_site(&self, file: &FileInfo, base: Option<&Base>, versions: &[FileInfo]) -> bool {
+        let (at_site, at_standby) = (self.site_changes.of(&file.path), self.standby_changes.of(&file.path));
+        if let Some(synced) = &self.synced {
+            if at_site.created <= synced.source_position {
+                return false;
+            }
+            // That pass would have copied the key if the site had had it.
+            let last_trace = versions.first().map_or(0, |newest| newest.version).max(at_standby.deleted);
+            if last_trace.max(self.standby_changes.since.unwrap_or(u64::MAX)) <= synced.destination_position {
+                return true;
+            }
+        }
+        // The first put in the site's feed may have replaced an older file.
+        let may_be_older =
+            at_site.deleted == 0 && (base.is_some() || at_site.predates_feed || at_standby.predates_feed);
+        !may_be_older
+            && at_standby.deleted > 0
+            && at_standby.copy_deleted_unix_ms < at_site.created_unix_ms
+            && base.is_none_or(|base| base.version < at_site.created)
+    }
+
+    /// The version and the last put that a copy had before the standby renamed it away and back, which is no change.
+    async fn before_round_trip(
+        &self,
+        file: Option<&FileInfo>,
+        copy: &FileInfo,
+        versions: &[FileInfo],
+    ) -> Result<Option<(u64, u64)>, CliError> {
+        let (at_site, at_standby) = (self.site_changes.of(&copy.path), self.standby_changes.of(&copy.path));
+        let (Some(left), Some(copied)) = (at_standby.round_trip(), self.markers.copied_version(copy)) else {
+            return Ok(None);
+        };
+        // A fail-back may have deleted the site's file while the copy was away.
+        if (file.is_none() || at_site.deleted > copied) && at_site.deleted_unix_ms <= at_standby.put_unix_ms {
+            return Ok(None);
+        }
+        let before = self.base(&copy.path, versions, left.position).await?;
+        let Some(before) = before.filter(|before| before.version == copied) else { return Ok(None) };
+        let standby = self.standby.side;
+        let is_same = same_metadata(&before.copy, copy)
+            && before.copy.tags == copy.tags
+            && same_content((standby, &before.copy), (standby, copy)).await?;
+        Ok(is_same.then_some((before.copy.version, left.put)))
     }
 
     /// Tags change without a new version, so only the feeds know who changed them.
