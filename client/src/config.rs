@@ -13,7 +13,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dfs_types::input::{parse_size, plain_text};
+use dfs_types::input::{parse_duration_ms, parse_size, plain_text};
 use dfs_types::limits::{DEFAULT_DEADLINE_MS, MAX_TIMEOUT_SECONDS};
 use dfs_types::{ClusterId, DfsError, ErrorCode};
 use serde::Deserialize;
@@ -82,7 +82,7 @@ struct ConfigFile {
     domain: String,
     #[serde(default)]
     web_url: String,
-    timeout_seconds: Option<u64>,
+    timeout_seconds: Option<toml::Value>,
 }
 
 impl Config {
@@ -146,7 +146,11 @@ impl Config {
         if let Some(chunks) = file.parallel_chunks {
             config.parallel_chunks = chunks;
         }
-        if let Some(seconds) = file.timeout_seconds {
+        if let Some(timeout) = file.timeout_seconds {
+            let timeout = timeout.as_str().map_or_else(|| timeout.to_string(), str::to_owned);
+            let seconds = parse_duration_ms(&timeout)
+                .map_err(|why| invalid(format!("{}: timeout_seconds: {why}", path.display())))?
+                .div_ceil(1000);
             if !(1..=MAX_TIMEOUT_SECONDS).contains(&seconds) {
                 let path = path.display();
                 return Err(invalid(format!("{path}: timeout_seconds must be 1 to {MAX_TIMEOUT_SECONDS}")));
@@ -275,6 +279,7 @@ mod tests {
         assert_eq!(with("").unwrap(), (10, 30));
         assert_eq!(with("timeout_seconds = 5").unwrap(), (5, 30));
         assert_eq!(with("timeout_seconds = 60").unwrap(), (60, 60));
+        assert_eq!(with("timeout_seconds = '1m'").unwrap(), (60, 60));
         for wrong in ["0", "3601"] {
             let error = with(&format!("timeout_seconds = {wrong}")).unwrap_err();
             assert!(error.message.contains("1 to 3600"), "{error}");

@@ -39,8 +39,9 @@ impl Contexts {
     /// # Errors
     /// `invalid_argument` when it cannot be read or is not such a file.
     pub fn load(file: &Path) -> Result<Self> {
-        let text = match std::fs::read_to_string(file) {
-            Ok(text) => text,
+        let text = match std::fs::read(file) {
+            Ok(bytes) => String::from_utf8(dfs_types::input::plain_text(&bytes).into_owned())
+                .map_err(|_| invalid(format!("{} is not text: save it as UTF-8", file.display())))?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Self::default()),
             Err(error) => return Err(invalid(format!("cannot read {}: {error}", file.display()))),
         };

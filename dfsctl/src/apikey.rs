@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, v1};
+use dfsctl_kit::expiry::Expiry;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -53,9 +54,9 @@ pub(crate) struct Wanted {
     /// Whose key it is, if not yours (administrators only)
     #[arg(long)]
     user: Option<String>,
-    /// How long it is good: 12h, 30d [default: until it is revoked]
-    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms)]
-    expires: Option<u64>,
+    /// How long it is good: 12h, 30d, or until a date such as 2030-03-01 [default: until it is revoked]
+    #[arg(long, value_name = "TIME", value_parser = Expiry::parse_or_never)]
+    expires: Option<Expiry>,
     /// Only for this bucket; several with commas, or by repeating it
     #[arg(long, value_name = "BUCKET", value_delimiter = ',', value_parser = crate::flag_values::bucket)]
     bucket: Vec<String>,
@@ -70,7 +71,7 @@ pub(crate) struct Wanted {
 impl Wanted {
     /// What to ask the cluster for, and the password that it wants from somebody who is logged in.
     pub async fn options(self, client: &Client) -> Result<(ApiKeyOptions, Zeroizing<String>), CliError> {
-        if self.expires == Some(0) {
+        if self.expires == Some(Expiry::NOW) {
             return Err(CliError::usage(
                 "--expires 0 would end the key at once. Without --expires it is good until it is revoked",
             ));
@@ -84,7 +85,7 @@ impl Wanted {
         let options = ApiKeyOptions {
             user: self.user.unwrap_or_default(),
             label: self.label,
-            lifetime_ms: self.expires.unwrap_or(0),
+            lifetime_ms: self.expires.map_or(0, Expiry::lifetime_ms),
             buckets: self.bucket,
             actions: self.share.map_or(0, |share| share.actions()),
         };

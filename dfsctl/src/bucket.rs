@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_name, actions_text};
@@ -71,6 +72,8 @@ enum BucketCommand {
         /// with 6 and say what. The conversion goes on also then, and if you interrupt this
         #[arg(long, requires = "redundancy")]
         wait: bool,
+        #[command(flatten)]
+        countdown: Countdown,
     },
     /// Share a bucket with a user, a group, all users of the cluster (`authenticated`), or everybody, also without a
     /// credential (`everyone`)
@@ -197,6 +200,14 @@ impl Settings {
         })
     }
 
+    /// What of this change cannot be taken back. A caller who may not look at the bucket gets the cluster's refusal later.
+    async fn irreversible_plan(&self, name: &str, client: &Client) -> Option<String> {
+        let (rule, before) = (self.lock?, client.bucket(name).await.ok()?.object_lock);
+        let is_final = before.is_none_or(|before| before != rule && rule.mode() == v1::LockMode::Compliance);
+        let rule = lock::rule_text(Some(&rule));
+        is_final.then(|| format!("This will give {name} locks ({rule}). Locks and versioning then stay on."))
+    }
+
     /// The cluster takes any number of copies, because more chunk servers may come. Those who may not look at the nodes
     /// hear nothing.
     async fn note_too_few_nodes(&self, client: &Client, bucket: &v1::Bucket, context: &Context) {
@@ -244,7 +255,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             let backlog = Backlog::of_bucket(&client, &mut bucket).await?;
             show_with(&bucket, backlog, context)
         }
-        BucketCommand::Set { name, settings, owner, publish, dry_run, wait } => {
+        BucketCommand::Set { name, settings, owner, publish, dry_run, wait, countdown } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
                 return Err(CliError::usage(
                     "nothing to change: give --copies, --erasure, --keep, --versioning, --lock, --publish or --owner",
@@ -258,6 +269,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     &client.estimate_policy(&name, &options).await?,
                     context,
                 );
+            }
+            if let Some(plan) = settings.irreversible_plan(&name, &client).await {
+                countdown.announce(context, &plan).await?;
             }
             let stops_rising = settings.copies.is_some_and(|copies| copies < Policy::resolved(None).target)
                 && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));
@@ -297,6 +311,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 client.set_bucket_access(wanted).await?;
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;
+            for warning in crate::policy_warnings::of(&policy) {
+                context.output.warning(warning);
+            }
             let value = json!({ "name": bucket, "policy": (!policy.is_empty()).then_some(&policy) });
             context.output.result(&value, || {
                 if policy.is_empty() {
@@ -482,7 +499,7 @@ fn bucket_json(bucket: &v1::Bucket) -> Value {
         "chunks_to_recode": bucket.chunks_to_recode,
         "coding_obstacles": bucket_conversion::obstacles_json(&bucket.coding_obstacles),
         "keep_ms": bucket.keep_ms,
-        "keep": indicatif::HumanDuration(std::time::Duration::from_millis(bucket.keep_ms)).to_string(),
+        "keep": format::exact_duration(bucket.keep_ms),
         "versioning": bucket.versioning().word(),
         "lock": lock::rule_text(bucket.object_lock.as_ref()),
         "publish": bucket.publish().word(),

@@ -68,10 +68,10 @@ struct ImportFlags {
     #[arg(long, value_name = "FILE")]
     map: Option<PathBuf>,
     /// How many keys are copied at once
-    #[arg(long, value_name = "N", default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=256))]
+    #[arg(long, value_name = "N", default_value_t = 16, value_parser = crate::flag_values::count(1..=256_u16))]
     parallel: u16,
     /// Entries in a page of the source's listing; fewer help a server that times out
-    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = crate::flag_values::count(1..=1000_u16))]
     page_size: u16,
     /// For a source whose ETags are not MD5 hashes: accept such an object if two reads of it are equal
     #[arg(long)]

@@ -1,6 +1,7 @@
 //! `dfsctl user invite` and `dfsctl user uninvite`: links to the console with which people choose their password.
 
 use dfs_client::{Client, DfsError, ErrorCode, InvitationOptions};
+use dfsctl_kit::expiry::Expiry;
 use serde_json::json;
 
 use crate::user::Role;
@@ -24,9 +25,9 @@ pub(crate) struct InviteArgs {
     /// Let the link replace a password that the user has. That password works until the link is used
     #[arg(long, conflicts_with = "new")]
     reset: bool,
-    /// How long the link is good, at most 90d [default: 7d]
+    /// How long the link is good, or until which date; at most 90d [default: 7d]
     #[arg(long, value_name = "TIME", value_parser = lifetime)]
-    expires: Option<u64>,
+    expires: Option<Expiry>,
 }
 
 pub(crate) async fn invite(args: InviteArgs, client: &Client, context: &Context) -> Result<(), CliError> {
@@ -34,7 +35,7 @@ pub(crate) async fn invite(args: InviteArgs, client: &Client, context: &Context)
         new_user: args.new.then(|| args.role.unwrap_or(Role::User).into()),
         home_bucket: args.home_bucket,
         reset: args.reset,
-        lifetime_ms: args.expires.unwrap_or(0),
+        lifetime_ms: args.expires.map_or(0, Expiry::lifetime_ms),
     };
     let name = &args.name;
     let made = client.invite_user(name, &options).await.map_err(|error| match error.code {
@@ -65,9 +66,9 @@ pub(crate) async fn uninvite(name: &str, client: &Client, context: &Context) -> 
     context.output.result(&value, || format!("the invitation of {name} is revoked"))
 }
 
-fn lifetime(text: &str) -> Result<u64, String> {
-    match format::parse_duration_ms(text)? {
-        0 => Err("the link would end at once".to_owned()),
+fn lifetime(text: &str) -> Result<Expiry, String> {
+    match Expiry::parse(text)? {
+        Expiry::NOW => Err("the link would end at once".to_owned()),
         time => Ok(time),
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use dfs_client::v1::{LifecycleRule, RuleTag};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 use tool_kit::address::url_path;
 
@@ -52,7 +53,7 @@ pub(crate) struct LifecycleArgs {
     #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     past: Option<u32>,
     /// Always keep this number of the newest old versions
-    #[arg(long, value_name = "COUNT", requires = "past")]
+    #[arg(long, value_name = "COUNT", requires = "past", value_parser = flag_values::count(0..=u32::MAX))]
     keep: Option<u32>,
     /// Delete the delete markers of files that have no version any more
     #[arg(long, requires = "set")]
@@ -60,12 +61,14 @@ pub(crate) struct LifecycleArgs {
     /// End multipart uploads that are not complete after this number of days
     #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     uploads: Option<u32>,
+    #[command(flatten)]
+    countdown: Countdown,
 }
 
 pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), CliError> {
     if let Some(file) = &args.from_file {
         let rules = rule_file::read(file, s3_protocol::rule_file::lifecycle)?;
-        for warning in rules.iter().filter_map(|rule| prefix_warning(&rule.prefix)) {
+        for warning in rules.iter().filter_map(scope_warning) {
             context.output.warning(warning);
         }
         if !args.dry_run {
@@ -93,11 +96,10 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
             )));
         }
     }
-    if let Some(warning) = args.prefix.as_deref().and_then(prefix_warning) {
-        context.output.warning(warning);
-    }
     if let Some(id) = args.set {
-        rules.push(LifecycleRule {
+        // As a shell leaves it of a variable that is not set.
+        let has_empty_prefix = args.prefix.as_deref() == Some("");
+        let rule = LifecycleRule {
             id,
             prefix: args.prefix.unwrap_or_default(),
             tags: args.tags.into_iter().map(|(name, value)| RuleTag { name, value }).collect(),
@@ -109,7 +111,22 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
             past_kept: args.keep.unwrap_or(0),
             abort_days: args.uploads.unwrap_or(0),
             ..Default::default()
-        });
+        };
+        if let Some(warning) = scope_warning(&rule) {
+            context.output.warning(warning);
+        }
+        if has_empty_prefix {
+            let plan = format!(
+                "--prefix is empty, so this rule deletes in the whole bucket {}: {}",
+                args.bucket,
+                describe(&rule)
+            );
+            args.countdown.announce(context, &plan).await?;
+            // The rules may have changed during the wait.
+            rules = client.lifecycle(&args.bucket).await?;
+            rules.retain(|old| old.id != rule.id);
+        }
+        rules.push(rule);
         client.set_lifecycle(&args.bucket, &rules).await?;
     } else if args.remove.is_some() {
         client.set_lifecycle(&args.bucket, &rules).await?;
@@ -138,12 +155,29 @@ fn show(bucket: &str, rules: &[LifecycleRule], context: &Context) -> Result<(), 
     })
 }
 
+fn scope_warning(rule: &LifecycleRule) -> Option<String> {
+    let has_filter = !rule.prefix.is_empty()
+        || !rule.tags.is_empty()
+        || rule.larger_than.is_some_and(|size| size > 0)
+        || rule.smaller_than.is_some();
+    if has_filter || rule.disabled || (rule.expire_days == 0 && rule.expire_unix_ms == 0) {
+        return prefix_warning(&rule.prefix);
+    }
+    Some(format!(
+        "the rule {:?} has no prefix, so it takes the whole bucket: every file is deleted once it is old enough, also those \
+         that are there already",
+        rule.id
+    ))
+}
+
 /// A prefix is never corrected, because the rule would then delete files that nobody has named.
 fn prefix_warning(prefix: &str) -> Option<String> {
     let key = url_path(prefix).map_or(prefix, |path| path[1..].split_once('/').unwrap_or_default().1);
-    let meant = key.trim_start_matches('/').split('*').next().unwrap_or_default();
+    let meant = key.trim().trim_start_matches('/').split('*').next().unwrap_or_default();
     (meant != prefix).then(|| {
-        format!("a prefix is no pattern or address: the rule takes only keys that begin with exactly {prefix:?}. Did you mean {meant:?}?")
+        // An empty prefix is never suggested: `*.log` does not mean all files.
+        let guess = if meant.is_empty() { String::new() } else { format!(". Did you mean {meant:?}?") };
+        format!("a prefix is no pattern or address: the rule takes only keys that begin with exactly {prefix:?}{guess}")
     })
 }
 
@@ -199,6 +233,7 @@ mod tests {
             assert!(prefix_warning(typed).unwrap().ends_with("Did you mean \"tmp/\"?"), "{typed}");
         }
         assert_eq!((prefix_warning("tmp/"), prefix_warning("")), (None, None));
+        assert!(!prefix_warning("*.log").unwrap().contains("Did you mean"));
     }
 
     #[test]

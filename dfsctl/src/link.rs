@@ -7,6 +7,7 @@ use chunk_format::link::{LinkSecret, URL_PATH};
 use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
 use dfs_types::limits::GIB;
+use dfsctl_kit::expiry::Expiry;
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
@@ -32,9 +33,9 @@ pub(crate) struct ShareArgs {
     /// dfs://BUCKET/KEY of a file or a folder
     #[arg(value_name = "PATH")]
     path: Option<String>,
-    /// How long the link is good: 12h, 30d, or `never` for one that does not end
+    /// How long the link is good: 12h, 30d, until a date such as 2030-03-01, or `never` for one that does not end
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = parse_end)]
-    expires: u64,
+    expires: Expiry,
     /// Protect the link with a password, which dfsctl asks you for
     #[arg(long)]
     password: bool,
@@ -42,7 +43,7 @@ pub(crate) struct ShareArgs {
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// How many downloads the link allows. Each of them gets a file as a whole and cannot be continued
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", value_parser = crate::flag_values::count(1..=u64::MAX))]
     downloads: Option<u64>,
     /// Make an upload link: its visitors add files to the folder PATH, and see nothing in it
     #[arg(long, conflicts_with = "downloads")]
@@ -51,7 +52,7 @@ pub(crate) struct ShareArgs {
     #[arg(long, value_name = "SIZE", requires = "upload", value_parser = format::parse_size)]
     max_bytes: Option<u64>,
     /// With --upload: how many files all visitors may add together [default: 100]
-    #[arg(long, value_name = "N", requires = "upload", value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", requires = "upload", value_parser = crate::flag_values::count(1..=u64::MAX))]
     max_files: Option<u64>,
     /// The address at which people reach a gateway [default: `web_url` in dfsctl.toml]
     #[arg(long, value_name = "URL")]
@@ -85,14 +86,10 @@ enum ShareCommand {
     Grant(GrantCommand),
 }
 
-/// Milliseconds until the link ends. 0: it does not end.
-fn parse_end(text: &str) -> Result<u64, String> {
-    match text {
-        "never" => Ok(0),
-        text => match format::parse_duration_ms(text)? {
-            0 => Err("the link would end at once; `never` makes one that does not end".to_owned()),
-            time => Ok(time),
-        },
+fn parse_end(text: &str) -> Result<Expiry, String> {
+    match Expiry::parse_or_never(text)? {
+        Expiry::NOW => Err("the link would end at once; `never` makes one that does not end".to_owned()),
+        expiry => Ok(expiry),
     }
 }
 
@@ -186,7 +183,6 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
     let public = client_config::public_web_url(&context.config_file()?, &client.config().web_url);
     let gateway = gateway(client, args.gateway.or(public))?;
     let mut options = LinkOptions {
-        lifetime_ms: args.expires,
         max_uses: args.downloads.unwrap_or(0),
         upload: args.upload.then_some(v1::UploadLimits {
             max_bytes: args.max_bytes.unwrap_or(DEFAULT_UPLOAD_BYTES),
@@ -198,6 +194,8 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
         options.password =
             password::read_new(args.password_file.as_deref(), "a password for the link").await?;
     }
+    // After the prompt, whose time would be added to a date.
+    options.lifetime_ms = args.expires.lifetime_ms();
     let made = make(client, &address, &options).await?;
     let url = format!("{}{}", gateway.trim_end_matches('/'), *made.url_path);
     let mut value = link_json(&made.info);
@@ -330,8 +328,8 @@ mod tests {
 
     #[test]
     fn a_link_ends_some_time_unless_somebody_says_never() {
-        assert_eq!(parse_end("7d"), Ok(7 * 86_400_000));
-        assert_eq!(parse_end("never"), Ok(0));
+        assert_eq!(parse_end("7d"), Ok(Expiry::After { ms: 7 * 86_400_000 }));
+        assert_eq!(parse_end("never").map(Expiry::lifetime_ms), Ok(0));
         assert!(parse_end("0").is_err() && parse_end("0d").is_err() && parse_end("soon").is_err());
     }
 }

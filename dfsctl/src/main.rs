@@ -30,10 +30,12 @@ mod notifications;
 #[cfg(test)]
 mod parser_tests;
 mod password;
+mod policy_warnings;
 mod quota;
 mod rule_file;
 mod s3key;
 mod shell;
+mod time_warnings;
 mod upload;
 mod user;
 
@@ -221,7 +223,7 @@ fn main() -> ExitCode {
     table::use_colour(cli.color.wanted());
     let timeout = cli.timeout.map(std::time::Duration::from_secs);
     let context = Context::new(cli.config, cli.context, timeout, Output::new(cli.output, cli.quiet));
-    for warning in moment::unitless_durations(&command, &matches, SystemClock::new().unix_millis()) {
+    for warning in time_warnings::of(&command, &matches, SystemClock::new().unix_millis()) {
         context.output.warning(warning);
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
@@ -237,8 +239,10 @@ fn main() -> ExitCode {
     let span = tracing::info_span!("command", otel.name = named, otel.kind = "client");
     let work = async {
         tokio::select! {
-            result = run(cli.command, context.clone()) => result,
+            // So the signals are watched before the command invites a Ctrl-C, and one that has come stops the next step.
+            biased;
             () = interrupted(), if !watches_signals => Err(CliError::interrupted(context.interrupt_message())),
+            result = run(cli.command, context.clone()) => result,
         }
     };
     let result = runtime.block_on(work.instrument(span));

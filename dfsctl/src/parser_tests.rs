@@ -11,6 +11,11 @@ fn commands_take_values_as_people_type_them() {
         "apikey create ci --bucket photos,s3://films",
         "cluster fsck dfs://photos/",
         "cat dfs://photos/a --offset 1M --length 4K --timeout 2m",
+        "quota set --bucket photos --files 10k",
+        "share dfs://photos/a --downloads 1,000 --expires 2100-03-01",
+        "apikey create ci --expires never",
+        "lock dfs://photos/a --for 2100-03-01T12:00Z",
+        "audit tail -n 1k",
         "import s3://photos --s3-retry-time 10m",
     ] {
         let parsed = crate::command().try_get_matches_from(format!("dfsctl {line}").split(' '));

@@ -34,8 +34,8 @@ enum QuotaCommand {
         /// Bytes of all current files together: 500M, 10G, 2T
         #[arg(long, value_name = "SIZE", value_parser = format::parse_size)]
         bytes: Option<u64>,
-        /// Current files
-        #[arg(long, value_name = "N")]
+        /// Current files: 5000, 10k, 2M
+        #[arg(long, value_name = "N", value_parser = crate::flag_values::count(0..=u64::MAX))]
         files: Option<u64>,
     },
     /// End both limits (administrators only)

@@ -1,8 +1,9 @@
 // How names and errors are shown. scripts/lint-console.sh runs these.
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { inConsole } from "../../../gateway/console/cluster/remedies.js";
 import { ApiError, account } from "../../../gateway/console/lib/api.js";
-import { errorText, shown } from "../../../gateway/console/lib/format.js";
+import { errorText, exactDuration, shown } from "../../../gateway/console/lib/format.js";
 
 function textFor(role, ...error) {
   account.set({ role });
@@ -14,28 +15,33 @@ test("joiners stay in names, and what reorders or hides text does not", () => {
   assert.equal(shown("a\u202eb\u200bc\u200fd\u061ce\nf"), "a\ufffdb\ufffdc\ufffdd\ufffde\ufffdf");
 });
 
+const advised = (role, action) =>
+  textFor(role, "permission_denied", "it is refused: `dfsctl x`", { summary: "it is refused", steps: [{ action }] });
+
 test("only administrators are told commands", () => {
-  for (const [message, text] of [
-    [
-      'bob may not write files in bucket "team": its owner can allow it with `dfsctl bucket share team bob --write`',
-      'bob may not write files in bucket "team": ask its owner for access',
-    ],
-    ["too many uploads: end some (`dfsctl upload ls` lists them)", "Too many uploads: end some"],
-    ["it is too old: upgrade them all, then `dfsctl cluster raise`", "It is too old: ask an administrator"],
-    ["`dfsctl explain` says why", "This did not work: ask an administrator"],
-    ['there is no file "my dfsctl notes"', 'There is no file "my dfsctl notes"'],
-  ]) {
-    assert.equal(textFor("ROLE_USER", "failed_precondition", message), text);
+  assert.equal(advised("ROLE_USER", "share_bucket"), "It is refused: ask its owner for access");
+  assert.equal(advised("ROLE_USER", "raise_quota"), "It is refused");
+  for (const action of ["raise_feature_level", "of_a_later_release", "constructor"]) {
+    assert.equal(advised("ROLE_USER", action), "It is refused: ask an administrator");
+    assert.equal(advised("ROLE_ADMIN", action), "It is refused: `dfsctl x`");
   }
-  assert.match(textFor("ROLE_ADMIN", "node_conflict", "empty it first: dfsctl node drain n1"), /dfsctl node drain n1/);
+});
+
+test("a name that looks like a command is not cut out", () => {
+  for (const name of ["my dfsctl notes", "notes: dfsctl tips", "notes (on dfsctl serve)"])
+    assert.equal(textFor("ROLE_USER", "not_found", `there is no file ${name}`), `There is no file ${name}`);
 });
 
 test("a key that needs a recent login names the console's button", () => {
-  const message =
-    "a new key needs a login at your provider within the last five minutes: run `dfsctl login --sso --reauthenticate` " +
-    "first. If the provider then asks for no password, use a private browser window";
   for (const role of ["ROLE_USER", "ROLE_ADMIN"])
-    assert.match(textFor(role, "permission_denied", message), /: choose "Log in again" under Account first\. If the/);
+    assert.match(advised(role, "reauthenticate"), /: choose "Log in again" under Account first\. If the/);
+});
+
+test("no button is named for a step that has a condition or follows one without a button", () => {
+  const remove = { action: "remove_node", targets: ["n1"], condition: "" };
+  assert.match(inConsole([remove]), /Remove in the menu of n1/);
+  assert.equal(inConsole([{ ...remove, condition: "disk_lost" }]), "");
+  assert.equal(inConsole([{ ...remove, action: "manual" }, remove]), "");
 });
 
 test("a name at the start of an error keeps its case", () => {
@@ -53,4 +59,8 @@ test("a server that is away is no os error", () => {
 
 test("a change that may have been made says so", () => {
   assert.match(textFor("ROLE_USER", "unknown_outcome", "no answer in time"), /may or may not/);
+});
+
+test("a retention is not rounded", () => {
+  assert.deepEqual([0, "86400000", 129_600_000].map(exactDuration), ["0 seconds", "1 day", "1 day 12 hours"]);
 });

@@ -26,6 +26,7 @@ mod copies;
 mod damaged;
 mod degraded;
 mod diverged;
+mod drained_nodes;
 mod erasure;
 mod erasure_faults;
 mod erasure_stalls;
@@ -88,6 +89,7 @@ mod rest;
 mod restore_gaps;
 mod resumed;
 mod rolled_back;
+mod rolled_back_majority;
 mod rolling;
 mod rot;
 mod s3;
@@ -104,12 +106,14 @@ mod snapshots;
 mod sso;
 mod start_order;
 mod state_goes_back;
+mod stopping;
 mod store_once;
 mod sync_trees;
 mod sync_watch;
 mod syncs;
 mod traced;
 mod tutorial;
+mod typed_values;
 mod unmounted;
 mod upgrade;
 mod wire;
@@ -212,6 +216,8 @@ pub const SCENARIOS: &[Scenario] = &[
     join::INIT_TWO_DISKS,
     join::INIT_THREE_DISKS,
     join::ONE_MACHINE_GROWS,
+    join::MACHINES_GO,
+    join::SIX_DISKS,
     greedy_user::GREEDY_USER,
     growth::GROWTH,
     identical::LARGE_FILE,
@@ -238,6 +244,9 @@ pub const SCENARIOS: &[Scenario] = &[
     erasure_faults::ERASURE_POWER_LOSS,
     erasure_faults::ERASURE_BAD_DISKS,
     erasure_stalls::ERASURE_STALLS,
+    stopping::OK_TO_STOP,
+    stopping::MAINTENANCE,
+    stopping::FROZEN_DISKS,
     flat::FLAT_STORE,
     full::CHUNK_DISK_FULL,
     full::READ_ONLY_DISK,
@@ -245,6 +254,10 @@ pub const SCENARIOS: &[Scenario] = &[
     diverged::DIVERGED_LEADER,
     diverged::DIVERGED_FOLLOWER,
     rolled_back::ROLLED_BACK_MEMBER,
+    rolled_back_majority::ROLLED_BACK_MAJORITY,
+    rolled_back_majority::ROLLED_BACK_UNNOTICED,
+    rolled_back_majority::ROLLED_BACK_ON_PURPOSE,
+    rolled_back_majority::ROLLED_BACK_APART,
     power::POWER_LOSS,
     syncs::FSYNC_FAILS,
     syncs::CRASH_AT_EACH_SYNC,
@@ -284,6 +297,8 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::BACKUP_AND_RESTORE,
     recovery::RESTORE_WITH_REPLACED_KEY,
     state_goes_back::STATE_GOES_BACK,
+    drained_nodes::RESTORE_AFTER_DRAINS,
+    drained_nodes::A_THIRD_STAYS_DOWN,
     state_goes_back::ROLLED_BACK_CLUSTER,
     content_backup::TOTAL_LOSS,
     content_backup::UPKEEP,
@@ -317,6 +332,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::SUPERVISION,
     serve::DISKS,
     tutorial::TUTORIAL,
+    typed_values::TYPED_VALUES,
     prove::PROVE,
     prove_evm::PROVE_EVM,
     s3::S3,

@@ -1,5 +1,5 @@
-//! Input as people type and save it. All programs read sizes, durations and text files through these functions, so that
-//! what one of them accepts, all do.
+//! Input as people type and save it. All programs read sizes, counts, durations and text files through these functions,
+//! so that what one of them accepts, all do.
 
 use std::borrow::Cow;
 
@@ -19,6 +19,37 @@ pub fn parse_size(text: &str) -> Result<u64, String> {
     })
 }
 
+/// A number of things: `10000`, `10,000`, `10 000`, `10k`, `1.5M`, `2 million`, `1e6`. Every unit is a power of 1,000.
+///
+/// # Errors
+/// A sentence that says how to write it.
+pub fn parse_count(text: &str) -> Result<u64, String> {
+    let how = || "write a whole number such as 500, 10000, 10k or 1.5M".to_owned();
+    let text = text.trim().to_lowercase();
+    let text = text.strip_prefix('+').unwrap_or(&text);
+    let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let zeros: u8 = match unit {
+        "" => 0,
+        "k" | "thousand" => 3,
+        "m" | "million" => 6,
+        "g" | "billion" => 9,
+        _ => unit.strip_prefix('e').and_then(|exponent| exponent.parse().ok()).ok_or_else(how)?,
+    };
+    if zeros > 0 {
+        refuse_comma(number)?;
+    }
+    let (whole, fraction) = number.trim_end().split_once('.').unwrap_or((number.trim_end(), ""));
+    let groups: Vec<&str> = whole.split(|c: char| c.is_whitespace() || ",_'".contains(c)).collect();
+    let is_grouped = is_bare_number(groups[0]) && groups[1..].iter().all(|group| group.len() == 3);
+    // This also refuses `10.000`, which is ten or ten thousand.
+    let padding = usize::from(zeros).checked_sub(fraction.len()).ok_or_else(how)?;
+    let digits = format!("{}{fraction}{}", groups.concat(), "0".repeat(padding));
+    if !is_grouped || !is_bare_number(&digits) {
+        return Err(how());
+    }
+    digits.parse().map_err(|_| "that is too large".to_owned())
+}
+
 /// A duration in milliseconds: `90s`, `1h30m`, `24 hours`, `1w`, `7y`. A number alone counts seconds, and a year has
 /// 365.25 days.
 ///
@@ -32,7 +63,10 @@ pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
     }
     let unit = if is_bare_number(text) { "s" } else { "" };
     let too_long = || "that is too long".to_owned();
-    match humantime::parse_duration(&format!("{}{unit}", text.to_lowercase())) {
+    let text = text.to_lowercase();
+    let text =
+        text.strip_suffix("mo").map_or_else(|| format!("{text}{unit}"), |count| format!("{count}months"));
+    match humantime::parse_duration(&text) {
         Ok(duration) => u64::try_from(duration.as_millis()).map_err(|_| too_long()),
         Err(humantime::DurationError::NumberOverflow) => Err(too_long()),
         Err(_) => Err("write a duration such as 90s, 1h30m, 24 hours, 7d, 1w or 1y".to_owned()),
@@ -55,16 +89,30 @@ fn refuse_comma(text: &str) -> Result<(), String> {
 }
 
 /// A text file as UTF-8 without byte order marks. Editors of Windows begin a file with one, or save it as UTF-16, and
-/// `cat` leaves them at the start of later lines. Any other content is returned as it is.
+/// `cat` leaves them at the start of later lines. A line that ends with CR alone gets LF instead. Any other content is
+/// returned as it is.
 pub fn plain_text(bytes: &[u8]) -> Cow<'_, [u8]> {
-    if let Some(text) = from_utf16(bytes) {
-        return Cow::Owned(text.into_bytes());
+    let mut text = from_utf16(bytes).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes()));
+    if std::str::from_utf8(&text).is_ok() {
+        for at in 0..text.len() {
+            if is_cr_line_end(&text, at) {
+                text.to_mut()[at] = b'\n';
+            }
+        }
     }
-    let lines = || bytes.split_inclusive(|byte| *byte == b'\n');
+    let lines = || text.split_inclusive(|byte| *byte == b'\n');
     if !lines().any(|line| line.starts_with(BOM)) {
-        return Cow::Borrowed(bytes);
+        return text;
     }
     Cow::Owned(lines().map(|line| line.strip_prefix(BOM).unwrap_or(line)).collect::<Vec<_>>().concat())
+}
+
+/// A CR between brackets is content: ignore files name the folder icons of macOS as `Icon[CR]`.
+fn is_cr_line_end(text: &[u8], at: usize) -> bool {
+    match text.split_at(at) {
+        (_, [b'\r', b'\n', ..]) | ([.., b'['], [b'\r', b']', ..]) => false,
+        (_, rest) => rest.starts_with(b"\r"),
+    }
 }
 
 fn from_utf16(bytes: &[u8]) -> Option<String> {
@@ -113,6 +161,28 @@ mod tests {
     }
 
     #[test]
+    fn counts() {
+        for text in ["10000", "+10000", " 10k ", "10 K", "10,000", "10_000", "10\u{202f}000", "0.01M", "1e4"]
+        {
+            assert_eq!(parse_count(text), Ok(10_000), "{text:?}");
+        }
+        assert_eq!(["0", "1.5 million", "2G"].map(parse_count), [Ok(0), Ok(1_500_000), Ok(2_000_000_000)]);
+        for text in ["", "k", "-1", "1.5", "10.000", "1,5", "1,500k", "1 2", "1.0005k", "10KiB", "7d", "1e20"]
+        {
+            assert!(parse_count(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn a_cr_alone_ends_a_line() {
+        assert_eq!(plain_text("a\r\u{feff}b\r\nc\nd\r".as_bytes()), &b"a\nb\r\nc\nd\n"[..]);
+        assert_eq!(plain_text(b"\xff\xfea\0\r\0b\0"), &b"a\nb"[..]);
+        for other in [&b"Icon[\r]\n"[..], b"\x80\r\x01"] {
+            assert_eq!(plain_text(other), other);
+        }
+    }
+
+    #[test]
     fn durations() {
         const HOUR: u64 = 3_600_000;
         for (text, ms) in [
@@ -126,6 +196,7 @@ mod tests {
             ("24 hours", 24 * HOUR),
             ("1 Day", 24 * HOUR),
             ("0 seconds", 0),
+            ("1mo", 2_630_016_000),
             ("1w", 168 * HOUR),
             ("7y", 7 * 8766 * HOUR),
         ] {

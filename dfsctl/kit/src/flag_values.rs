@@ -1,6 +1,9 @@
 //! Parsers for the values that many commands take, so that what one of them accepts, all do.
 
-use dfs_types::input::parse_duration_ms;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+
+use dfs_types::input::{parse_count, parse_duration_ms};
 use dfs_types::limits::MAX_TIMEOUT_SECONDS;
 use tool_kit::address::url_path;
 
@@ -19,6 +22,18 @@ pub fn bucket(text: &str) -> Result<String, String> {
     }
 }
 
+/// A parser for a number of things in this range: `500`, `10k`, `1.5M`.
+pub fn count<T>(range: RangeInclusive<T>) -> impl Fn(&str) -> Result<T, String> + Clone
+where
+    T: TryFrom<u64> + PartialOrd + Display + Clone,
+{
+    move |text| match T::try_from(parse_count(text)?) {
+        Ok(count) if range.contains(&count) => Ok(count),
+        Ok(count) if count < *range.start() => Err(format!("it must be at least {}", range.start())),
+        _ => Err(format!("it must be at most {}", range.end())),
+    }
+}
+
 /// `30`, `30d`, `2w`. Months and years are rounded up, so that a lifecycle rule never deletes early.
 pub fn days(text: &str) -> Result<u32, String> {
     if let Ok(days) = text.trim().parse() {
@@ -27,11 +42,23 @@ pub fn days(text: &str) -> Result<u32, String> {
     let ms = parse_duration_ms(text)?;
     let lower = text.to_lowercase();
     let mut units = lower.split(|c: char| !c.is_alphabetic());
-    let is_calendar = units.any(|unit| unit.starts_with('y') || unit.starts_with("month"));
+    let is_calendar = units.any(|unit| unit.starts_with('y') || unit.starts_with("mo"));
     if !lower.contains(char::is_alphabetic) || !(is_calendar || ms.is_multiple_of(DAY_MS)) {
         return Err("write whole days, such as 30, 30d, 2w, 6months or 1y; m means minutes".to_owned());
     }
     u32::try_from(ms.div_ceil(DAY_MS)).map_err(|_| "that is too long".to_owned())
+}
+
+/// What to say of a duration such as `6m` or `1y6m`, whose writer may mean months. Beside hours or seconds, `m` is clear.
+pub fn minutes_warning(text: &str) -> Option<String> {
+    let text = text.to_lowercase();
+    let is_whole_unit = |at: &usize| !text[at + 1..].starts_with(char::is_alphabetic);
+    let at = text.match_indices('m').map(|(at, _)| at).find(is_whole_unit)?;
+    let count = text[..at].trim_end().rsplit(|c: char| !c.is_ascii_digit() && c != '.').next()?;
+    let is_clear = text.split(|c: char| !c.is_alphabetic()).any(|unit| unit.starts_with(['h', 's']));
+    (!is_clear && count != "0").then(|| {
+        format!("counts {count} minutes, not months: write {count}months, or {count}min if you mean minutes")
+    })
 }
 
 /// `60`, `90s`, `5m`.

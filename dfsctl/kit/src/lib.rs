@@ -2,6 +2,8 @@
 
 pub mod bucket_conversion;
 pub mod context;
+pub mod countdown;
+pub mod expiry;
 pub mod flag_values;
 pub mod interrupted;
 pub mod key_file;

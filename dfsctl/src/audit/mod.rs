@@ -35,7 +35,7 @@ enum AuditCommand {
     )]
     Tail {
         /// Look at so many records of each log
-        #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20)]
+        #[arg(short = 'n', long, value_name = "COUNT", default_value_t = 20, value_parser = crate::flag_values::count(0..=u64::MAX))]
         count: u64,
         /// Go on with new records, until Ctrl-C
         #[arg(short, long)]
@@ -48,7 +48,7 @@ enum AuditCommand {
         after_help = "Examples:\n  dfsctl audit search --since 1h --user ann\n  dfsctl audit search --path dfs://photos/2026/\n  dfsctl audit search --since 1d --refused\n  dfsctl audit search --output json > audit.jsonl            exports all, a JSON document in each line"
     )]
     Search {
-        /// Only records from then on: an age such as 30m or 7d, a date in UTC such as 2026-12-26, or RFC 3339
+        /// Only records from then on: an age such as 30min or 7d, a date in UTC such as 2026-12-26, or RFC 3339
         #[arg(long, value_name = "MOMENT", value_parser = Moment::parse)]
         since: Option<Moment>,
         /// Only records that are older

@@ -18,7 +18,7 @@ pub(super) struct ByCid {
     #[arg(long, default_value = "256M", value_parser = format::parse_size)]
     size: u64,
     /// How often it is read in each way
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 5, value_parser = crate::flag_values::count(1..=u32::MAX))]
     rounds: u32,
     /// Made if it is missing
     #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]

@@ -41,7 +41,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(120);
 pub(super) struct Growth {
     /// Files at the end. Rates are measured at 10,000, at 100,000 and so on, and at the end. Usually 100,000, and with
     /// --folder 10,000 more than there are
-    #[arg(long, value_parser = clap::value_parser!(u32).range(100..=i64::from(MAX_FILES)))]
+    #[arg(long, value_parser = crate::flag_values::count(100..=MAX_FILES))]
     count: Option<u32>,
     /// Go on with the files of an earlier run: read them first, then put more. Each run prints its folder
     #[arg(long)]
@@ -50,10 +50,10 @@ pub(super) struct Growth {
     #[arg(long, default_value = "4K", value_parser = format::parse_size)]
     size: u64,
     /// How many at the same time
-    #[arg(long, default_value_t = 16)]
+    #[arg(long, default_value_t = 16, value_parser = crate::flag_values::count(0..=usize::MAX))]
     parallel: usize,
     /// Gets and stats of single files at each size; lists are a fiftieth of it
-    #[arg(long, default_value_t = 5_000, value_parser = clap::value_parser!(u32).range(50..))]
+    #[arg(long, default_value_t = 5_000, value_parser = crate::flag_values::count(50..=u32::MAX))]
     reads: u32,
     /// Made if it is missing
     #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]

@@ -71,7 +71,7 @@ struct Large {
     #[arg(long, default_value = "1G", value_parser = format::parse_size)]
     size: u64,
     /// How many files; all are transferred at the same time
-    #[arg(long, default_value_t = 1)]
+    #[arg(long, default_value_t = 1, value_parser = crate::flag_values::count(0..=u32::MAX))]
     files: u32,
     #[command(flatten)]
     common: Common,
@@ -83,10 +83,10 @@ struct Small {
     #[arg(long, default_value = "4K", value_parser = format::parse_size)]
     size: u64,
     /// Files
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 10_000, value_parser = crate::flag_values::count(0..=u32::MAX))]
     count: u32,
     /// How many at the same time
-    #[arg(long, default_value_t = 16)]
+    #[arg(long, default_value_t = 16, value_parser = crate::flag_values::count(0..=usize::MAX))]
     parallel: usize,
     #[command(flatten)]
     common: Common,

@@ -18,16 +18,16 @@ const PARALLEL: usize = 16;
 #[derive(clap::Args, Debug)]
 pub(super) struct RestList {
     /// Files in the list
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 10_000, value_parser = crate::flag_values::count(0..=u32::MAX))]
     count: u32,
     /// Entries of a page, up to 1,000
-    #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    #[arg(long, default_value_t = 1000, value_parser = crate::flag_values::count(1..=1000_u32))]
     page: u32,
     /// How often the whole list is read
-    #[arg(long, default_value_t = 20)]
+    #[arg(long, default_value_t = 20, value_parser = crate::flag_values::count(0..=u32::MAX))]
     rounds: u32,
     /// How many files are looked at one by one
-    #[arg(long, default_value_t = 1000)]
+    #[arg(long, default_value_t = 1000, value_parser = crate::flag_values::count(0..=u32::MAX))]
     stats: u32,
     /// Made if it is missing
     #[arg(long, default_value = "bench", value_parser = crate::flag_values::bucket)]

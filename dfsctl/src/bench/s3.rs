@@ -36,16 +36,16 @@ pub(super) struct S3 {
     #[arg(long, value_name = "PID,PID", requires = "env", value_parser = parse_pids)]
     pids: Vec<Pids>,
     /// How often everything is measured. Each turn stores all objects again [default: 1, and 3 with --row]
-    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_parser = crate::flag_values::count(1..=u32::MAX))]
     turns: Option<u32>,
     /// Number of small objects
-    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, default_value_t = 10_000, value_parser = crate::flag_values::count(1..=u32::MAX))]
     count: u32,
     /// Size of each small object
     #[arg(long, default_value = "4K", value_parser = format::parse_size)]
     size: u64,
     /// Number of requests at the same time, each over its own connection
-    #[arg(long, default_value_t = 16)]
+    #[arg(long, default_value_t = 16, value_parser = crate::flag_values::count(0..=usize::MAX))]
     parallel: usize,
     /// Size of one large object, which is put and read after the small ones
     #[arg(long, default_value = "1G", value_parser = format::parse_size)]

@@ -31,7 +31,7 @@ pub(crate) struct FindArgs {
     #[arg(value_name = "TEXT")]
     text: String,
     /// Stop after about so many matches
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", value_parser = crate::flag_values::count(1..=u32::MAX))]
     limit: Option<u32>,
     /// Go on where a search of this address has stopped
     #[arg(long, value_name = "CURSOR", allow_hyphen_values = true)]

@@ -5,6 +5,8 @@ use dfs_client::v1::{Lock, LockMode, ObjectLock, Retention, SetLockRequest};
 use dfs_client::{FileRef, v1};
 use dfs_types::input::is_bare_number;
 use dfs_types::{Clock as _, SystemClock};
+use dfsctl_kit::countdown::Countdown;
+use dfsctl_kit::expiry::Expiry;
 use serde_json::{Value, json};
 
 use super::address::Address;
@@ -22,9 +24,9 @@ pub(crate) struct LockArgs {
     /// dfs://BUCKET/KEY
     #[arg(value_name = "FILE")]
     file: String,
-    /// How long the lock lasts from now on: 24h, 365d. 0 ends it
-    #[arg(long = "for", value_name = "TIME", value_parser = format::parse_duration_ms)]
-    time: Option<u64>,
+    /// How long the lock lasts from now on: 24h, 365d, or until a date such as 2030-03-01. 0 ends it
+    #[arg(long = "for", value_name = "TIME", value_parser = Expiry::parse)]
+    time: Option<Expiry>,
     /// governance: those who manage the bucket can lift the lock. compliance: nobody can
     #[arg(long, value_enum, default_value_t = Mode::Governance)]
     mode: Mode,
@@ -37,6 +39,8 @@ pub(crate) struct LockArgs {
     /// Lock this version instead of the current one
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
+    #[command(flatten)]
+    countdown: Countdown,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -65,10 +69,13 @@ pub(crate) async fn run(args: LockArgs, context: &Context) -> Result<(), CliErro
     let now = SystemClock::new().unix_millis();
     let request = SetLockRequest {
         retention: args.time.map(|time| match time {
-            0 => Retention::default(),
+            Expiry::NOW => Retention::default(),
             time => Retention {
                 mode: mode.into(),
-                until_unix_ms: now.saturating_add(time),
+                until_unix_ms: match time {
+                    Expiry::At { unix_ms } => unix_ms,
+                    _ => now.saturating_add(time.lifetime_ms()),
+                },
                 ..Retention::default()
             },
         }),
@@ -76,6 +83,13 @@ pub(crate) async fn run(args: LockArgs, context: &Context) -> Result<(), CliErro
         bypass_retention: args.bypass,
         ..Default::default()
     };
+    if let Some(retention) = request.retention.filter(|retention| retention.mode() == LockMode::Compliance) {
+        let end = format::time(retention.until_unix_ms);
+        let plan = format!(
+            "This will lock a version of {address} until {end}. Not even an administrator can delete it earlier."
+        );
+        args.countdown.announce(context, &plan).await?;
+    }
     let set = client.set_lock(file, request).await;
     let set = explained(&client, &address, set, "locks belong to files, and not to directories").await?;
     let value = json!({ "path": address.to_string(), "version": set.version });

@@ -33,7 +33,7 @@ enum PubsubCommand {
         #[arg(long)]
         recent: bool,
         /// Exit after so many CIDs
-        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+        #[arg(long, value_name = "N", value_parser = crate::flag_values::count(1..=u64::MAX))]
         count: Option<u64>,
     },
 }

@@ -32,6 +32,18 @@ export function duration(ms) {
   return plural(Math.round(Number(ms) / length), unit);
 }
 
+/** A duration that somebody has set, so it is not rounded: "1 day 12 hours". @param {Numeric} ms */
+export function exactDuration(ms) {
+  const parts = [];
+  let rest = Number(ms);
+  for (const [unit, length] of Object.entries({ day: DAY_MS, hour: 3_600_000, minute: 60_000 })) {
+    if (rest >= length) parts.push(plural(Math.floor(rest / length), unit));
+    rest %= length;
+  }
+  if (rest || !parts.length) parts.push(plural(rest / 1000, "second"));
+  return parts.join(" ");
+}
+
 const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
 /** @param {Numeric} unixMs */
 export const date = (unixMs) => (Number(unixMs) ? DATE.format(Number(unixMs)) : "Never");

@@ -21,6 +21,28 @@ fn rfc_3339(unix_ms: u64, seconds: SecondsFormat) -> String {
     time.unwrap_or(DateTime::<Utc>::MAX_UTC).to_rfc3339_opts(seconds, true)
 }
 
+/// A duration that somebody has set, so it is never rounded: `2 weeks`, `1 day 12 hours`.
+pub fn exact_duration(ms: u64) -> String {
+    const UNITS: [(u64, &str); 5] =
+        [(86_400_000, "day"), (3_600_000, "hour"), (60_000, "minute"), (1000, "second"), (1, "ms")];
+    let rounded = indicatif::HumanDuration(Duration::from_millis(ms)).to_string();
+    if parse_duration_ms(&rounded) == Ok(ms) {
+        return rounded;
+    }
+    let calendar = [(31_557_600_000, "year"), (2_630_016_000, "month")];
+    let (mut rest, mut parts) = (ms, Vec::new());
+    for (unit_ms, name) in
+        calendar.into_iter().filter(|(unit_ms, _)| ms.is_multiple_of(*unit_ms)).chain(UNITS)
+    {
+        match rest / unit_ms {
+            0 => {}
+            count => parts.push(format!("{count} {name}{}", if count > 1 && unit_ms > 1 { "s" } else { "" })),
+        }
+        rest %= unit_ms;
+    }
+    parts.join(" ")
+}
+
 /// A 16-byte id as a UUID; any other length as hex.
 pub fn id(bytes: &[u8]) -> String {
     match uuid::Uuid::from_slice(bytes) {
@@ -81,6 +103,15 @@ mod tests {
         assert_eq!(printable("a\nb\u{1b}[2J\u{202e}gpj.exe"), r"a\nb\u{1b}[2J\u{202e}gpj.exe");
         assert_eq!(printable("نامه\u{200c}ها 👩\u{200d}💻"), "نامه\u{200c}ها 👩\u{200d}💻");
         assert_eq!(printable("Grüße \\ 'שלום'"), "Grüße \\ 'שלום'");
+    }
+
+    #[test]
+    fn a_duration_is_shown_as_it_was_set() {
+        for text in
+            ["0 seconds", "1 second 500 ms", "1 day 12 hours", "2 weeks", "30 days", "6 months", "1 year"]
+        {
+            assert_eq!(exact_duration(parse_duration_ms(text).unwrap()), text);
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 pub mod address;
 pub mod batch;
+pub mod date;
 pub mod download;
 pub mod env_file;
 pub mod error;

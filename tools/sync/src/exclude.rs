@@ -49,6 +49,13 @@ impl Exclude {
     /// The patterns of a file in the form of a `.gitignore`. Blocks.
     pub fn read(path: &Path) -> Result<Vec<Self>, CliError> {
         let text = text_file::read(path)?;
+        // As in UTF-16 without a byte order mark, or the output of `find -print0`. No pattern would match.
+        if text.contains('\0') {
+            let path = path.display();
+            return Err(CliError::usage(format!(
+                "{path} has NUL bytes: save it as UTF-8, with a pattern on each line"
+            )));
+        }
         let lines =
             text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#') && !line.trim().is_empty());
         let parse = |(line, number): (&str, usize)| {

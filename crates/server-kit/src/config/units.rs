@@ -1,20 +1,24 @@
 //! Settings whose names say their unit also take it written out: `capacity = "500G"`, `--auto-drain-ms 10m`. A plain
-//! number keeps the unit of the name.
+//! number keeps the unit of the name. Counts take `10k`.
 
 use std::any::TypeId;
 
 use clap::{Arg, Command};
-use dfs_types::input::{is_bare_number, parse_duration_ms, parse_size};
+use dfs_types::input::{is_bare_number, parse_count, parse_duration_ms, parse_size};
 
 #[derive(Clone, Copy)]
 enum Unit {
     Bytes,
+    Count,
     /// So many milliseconds.
     Time(u64),
 }
 
 impl Unit {
     fn of(flag: &Arg) -> Option<Self> {
+        if is_usize(flag) {
+            return Some(if flag.get_id().as_str().ends_with("_bytes") { Self::Bytes } else { Self::Count });
+        }
         if flag.get_value_parser().type_id() != TypeId::of::<u64>() {
             return None;
         }
@@ -22,6 +26,7 @@ impl Unit {
         match name.rsplit('_').next()? {
             "bytes" | "capacity" => Some(Self::Bytes),
             _ if name.contains("_bytes_per_") => Some(Self::Bytes),
+            "entries" => Some(Self::Count),
             "ms" => Some(Self::Time(1)),
             "seconds" => Some(Self::Time(1000)),
             "days" => Some(Self::Time(86_400_000)),
@@ -32,6 +37,7 @@ impl Unit {
     fn parse(self, text: &str) -> Result<u64, String> {
         match self {
             Self::Bytes => parse_size(text),
+            Self::Count => parse_count(text),
             Self::Time(_) if is_bare_number(text) => text.parse().map_err(|_| "that is too long".to_owned()),
             Self::Time(unit_ms) => match parse_duration_ms(text)? {
                 ms if ms % unit_ms == 0 => Ok(ms / unit_ms),
@@ -41,9 +47,16 @@ impl Unit {
     }
 }
 
+fn is_usize(flag: &Arg) -> bool {
+    flag.get_value_parser().type_id() == TypeId::of::<usize>()
+}
+
 /// Lets flags, and with them variables, take units.
 pub(super) fn in_flags(command: Command) -> Command {
     command.mut_args(|flag| match Unit::of(&flag) {
+        Some(unit) if is_usize(&flag) => flag.value_parser(move |text: &str| {
+            usize::try_from(unit.parse(text)?).map_err(|_| "that is too large".to_owned())
+        }),
         Some(unit) => flag.value_parser(move |text: &str| unit.parse(text)),
         None => flag,
     })
@@ -83,6 +96,8 @@ mod tests {
         #[arg(long)]
         period_days: Option<u64>,
         #[arg(long)]
+        connections: Option<usize>,
+        #[arg(long)]
         #[serde(skip)]
         config: Option<std::path::PathBuf>,
     }
@@ -106,6 +121,13 @@ mod tests {
             wanted
         );
         assert_eq!(load("period_days = 14", &["--capacity", "500 GiB", "--auto-drain-ms", "600000"]), wanted);
+    }
+
+    #[test]
+    fn counts_take_a_unit() {
+        let line = ["server", "--connections", "10k"].into_iter().map(Into::into);
+        assert_eq!(load_from::<Settings, Settings>(line, &|_| None).unwrap().connections, Some(10_000));
+        assert!(load("connections = \"10k\"", &[]).is_ok());
     }
 
     #[test]

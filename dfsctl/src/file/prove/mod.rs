@@ -37,13 +37,13 @@ pub(crate) struct ProveArgs {
     /// Random groups of 64 KiB to ask of each copy, 1 to 64 [default: 1]. With --evm: leaves of 1 KiB in each round, 1 to 32
     /// [default: 20]
     #[arg(long, value_name = "N")]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(ProveOptions::MAX_SAMPLES)))]
+    #[arg(value_parser = crate::flag_values::count(1..=ProveOptions::MAX_SAMPLES))]
     samples: Option<u32>,
     /// Print calldata for the contract in examples/ethereum. Nothing is sent to any chain
     #[arg(long)]
     evm: bool,
     /// With --evm: blocks from one round to the next [default: 7200]
-    #[arg(long, requires = "evm", value_name = "BLOCKS", value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, requires = "evm", value_name = "BLOCKS", value_parser = crate::flag_values::count(1..=u32::MAX))]
     period: Option<u32>,
     /// With --evm: answer a round. HEX is what the contract's `challenge` returns
     #[arg(long, requires = "evm", conflicts_with_all = ["samples", "period"], value_name = "HEX")]

@@ -1,5 +1,5 @@
 // The details of an audit record for people. The server writes them as `name=value` pairs (proto/src/describe.rs).
-import { bytes, capitalized, date, duration } from "../../lib/format.js";
+import { bytes, capitalized, date, exactDuration } from "../../lib/format.js";
 
 const PAIR = /(\w+)=("(?:[^"\\]|\\.)*"|[^\s"]+)(?: |$)/gy;
 
@@ -10,7 +10,7 @@ function withUnit(name, value) {
   // Requests are recorded unchecked, and a larger number is no date.
   if (!/^[1-9]\d{0,14}$/.test(value)) return [name, value];
   if (name.endsWith("_unix_ms")) return [name.slice(0, -"_unix_ms".length), date(value)];
-  if (name.endsWith("_ms")) return [name.slice(0, -"_ms".length), duration(value)];
+  if (name.endsWith("_ms")) return [name.slice(0, -"_ms".length), exactDuration(value)];
   return name.endsWith("bytes") ? [name.replace(/bytes$/, "size"), bytes(value)] : [name, value];
 }
 

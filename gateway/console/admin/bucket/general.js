@@ -1,6 +1,6 @@
 // Redundancy, history and usage of a bucket.
 import { call, isAdmin } from "../../lib/api.js";
-import { bytes, count, DAY_MS, duration, plural, policyName, sentenceCase, shown } from "../../lib/format.js";
+import { bytes, count, DAY_MS, exactDuration, plural, policyName, sentenceCase, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
 import { formDialog } from "../../ui/overlays.js";
@@ -38,7 +38,7 @@ function editHistory({ name, keepMs, versioning, objectLock }) {
     ],
     review: ({ days, switched }) => [
       inMs(days) < Number(keepMs) &&
-        `Without versioning, what is deleted or replaced from now on is gone for good ${inMs(days) ? `after ${duration(inMs(days))}` : "at once"}.`,
+        `Without versioning, what is deleted or replaced from now on is gone for good ${inMs(days) ? `after ${exactDuration(inMs(days))}` : "at once"}.`,
       switched &&
         VERSIONING[versioning] === "Off" &&
         "While the bucket has files, versioning can be suspended, but not turned off again. All versions count for the quota.",
@@ -147,7 +147,7 @@ export function General({ bucket }) {
     [
       "Trash retention",
       "How long deleted and replaced files are kept",
-      bucket.keepMs === "0" ? "None" : duration(bucket.keepMs),
+      bucket.keepMs === "0" ? "None" : exactDuration(bucket.keepMs),
     ],
     [
       "Versioning",

@@ -1,6 +1,6 @@
 // The rules by which a bucket deletes files, older versions and unfinished uploads.
 import { call } from "../../lib/api.js";
-import { duration } from "../../lib/format.js";
+import { exactDuration } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
 import { field } from "../../ui/forms.js";
@@ -57,7 +57,7 @@ function afterDeletion({ versioning, keepMs }) {
   if (versioning === "VERSIONING_ON") return "A deleted file stays as an older version, until a rule deletes that too.";
   return keepMs === "0"
     ? "This bucket has no trash: deleted files are gone for good."
-    : `Deleted files stay in the trash for ${duration(keepMs)}, and are then gone for good.`;
+    : `Deleted files stay in the trash for ${exactDuration(keepMs)}, and are then gone for good.`;
 }
 
 /** @param {{bucket: dfs.Bucket}} props */

@@ -1,6 +1,6 @@
 // What operations need to know of files, folders and buckets.
 import { call, hasCode, ignoring } from "../../lib/api.js";
-import { duration } from "../../lib/format.js";
+import { exactDuration } from "../../lib/format.js";
 import { bucketOf, keyOf } from "../../lib/route.js";
 
 /** Another try may succeed, and a change may or may not have been made. @param {unknown} error */
@@ -40,7 +40,7 @@ export const exists = async (path) => (path.endsWith("/") ? hasFiles(path) : Boo
 export function retention({ versioning, keepMs }) {
   if (versioning === "VERSIONING_ON") return "Deleted files stay in the trash, because this bucket keeps all versions.";
   if (keepMs === "0") return "This bucket has no trash: deleted files are gone for good.";
-  return `Deleted files stay in the trash for ${duration(keepMs)}.`;
+  return `Deleted files stay in the trash for ${exactDuration(keepMs)}.`;
 }
 
 /**
@@ -64,7 +64,7 @@ export async function termsOf(folder) {
   const keepsAll = bucket.versioning === "VERSIONING_ON";
   if (!keepsAll && bucket.keepMs === "0")
     return final(retention(bucket), "Replacing is for good: this bucket keeps no earlier versions.");
-  const onReplace = `A replaced file stays as an earlier version${keepsAll ? "" : ` for ${duration(bucket.keepMs)}`}.`;
+  const onReplace = `A replaced file stays as an earlier version${keepsAll ? "" : ` for ${exactDuration(bucket.keepMs)}`}.`;
   if (rights?.versions !== false) return { isFinal: false, onDelete: retention(bucket), onReplace, rights };
   const others = " You cannot bring it back yourself, but the bucket's owner can.";
   return final(retention(bucket) + others, onReplace + others);

@@ -2,7 +2,7 @@
 import { h } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { call } from "../../lib/api.js";
-import { count, duration, plural } from "../../lib/format.js";
+import { count, exactDuration, plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { bucketOf, keyOf, nameOf } from "../../lib/route.js";
 import { useLoad } from "../../lib/state.js";
@@ -129,7 +129,7 @@ function Question({ restore, counted }) {
           "bad",
           "This cannot be undone: the bucket keeps no history, so what is replaced or deleted is gone for good.",
         )
-      : html`<small>What is replaced or deleted stays in the history${keptMs < Infinity && ` for ${duration(keptMs)}`}.</small>`,
+      : html`<small>What is replaced or deleted stays in the history${keptMs < Infinity && ` for ${exactDuration(keptMs)}`}.</small>`,
   ];
   const submit = () => {
     if (!restored && !deleteNewer) throw new Error("nothing would change: only newer files differ");

@@ -1,6 +1,6 @@
 // How far back a bucket's history reaches, and what the caller may do with it.
 import { call } from "../../lib/api.js";
-import { duration } from "../../lib/format.js";
+import { exactDuration } from "../../lib/format.js";
 import { bucketOf } from "../../lib/route.js";
 import { listPage } from "../listing.js";
 
@@ -25,6 +25,6 @@ export function retentionText(bucket) {
     return "Versioning is on: old versions and deleted files stay until somebody or a lifecycle rule removes them.";
   const earlier = bucket.versioning === "VERSIONING_SUSPENDED" ? " Versions from when versioning was on stay." : "";
   return kept
-    ? `History goes back ${duration(kept)}: old versions and deleted files are kept for that long.${earlier}`
+    ? `History goes back ${exactDuration(kept)}: old versions and deleted files are kept for that long.${earlier}`
     : `This bucket keeps no history: what is replaced or deleted is gone at once.${earlier}`;
 }

@@ -44,7 +44,7 @@ pub(crate) struct DrillArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "kit")]
     master_key_file: Option<PathBuf>,
     /// How many files to verify, chosen at random among all versions [default: 100]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    #[arg(long, value_name = "N", value_parser = crate::flag_values::count(1..=100_000_u32))]
     sample: Option<u32>,
     /// The snapshot of a content backup [default: the newest]
     #[arg(long, value_name = "NAME")]
