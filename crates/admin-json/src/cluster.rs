@@ -83,7 +83,7 @@ pub struct FaultTolerance {
     pub disks: u32,
     pub machines: u32,
     pub zones: u32,
-    /// Chunks that were stored so recently may be left out.
+    /// Of the last count of all chunks. Copies that were added since may be left out.
     pub age_ms: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The replicated state of the metadata service: what it holds, how commands change it, and what follows from it. There
 //! is no clock, disk, network or async here. `OVERVIEW.md`, one folder up, explains how it all works together.
 //!
-//! - [`kv`]: what is needed of a key-value store, and sets of writes
+//! - [`kv`]: what is needed of a key-value store, and sets of writes; [`chunk_journal`]: which chunks were written last
 //! - [`rows`]: the rows of the state, a file for each kind
 //! - [`apply`]: applies log entries. `ops` has a file for each command, and `rules` what several commands share
 //! - [`query`]: answers questions about the state
@@ -21,6 +21,7 @@ pub mod apply;
 pub mod audit;
 pub mod authz;
 pub mod balance;
+pub mod chunk_journal;
 pub mod coding_obstacles;
 pub mod drain_trial;
 pub mod invariants;

@@ -1,5 +1,5 @@
 //! How many disks, machines and zones may fail, for the status. Few chunks are looked at on the spot; for more, the
-//! leader's last census is corrected by what is known now.
+//! leader's last census is corrected by the chunks that were written and the disks that went away since.
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
@@ -24,20 +24,35 @@ impl ReplicaManager {
         disks.collect()
     }
 
+    pub(crate) fn needs_census(&self, kv: &dyn KvRead) -> Result<bool, DfsError> {
+        Ok(query::counters(kv)?.chunks > self.page(query::TOLERANCE_PAGE) as u64)
+    }
+
+    /// Never more than holds in this view. None: no file has a chunk, or it is not known.
     pub fn fault_tolerance(&self, kv: &dyn KvRead) -> Result<Option<v1::FaultTolerance>, DfsError> {
         let disks = self.readable_disks(&NodeTable::load(self, kv)?);
-        let (least, age_ms) = if query::counters(kv)?.chunks <= query::TOLERANCE_PAGE as u64 {
-            (query::tolerance_page(kv, &disks, None)?.least, 0)
-        } else {
+        let mut each = Vec::new();
+        let age_ms = if self.needs_census(kv)? {
             let Some(census) = self.registry.census() else { return Ok(None) };
-            let Some(counted) = census.still_holds(&disks) else { return Ok(None) };
-            let endangered = query::tolerance_of_deficits(kv, &disks)?;
-            (
-                Tolerance::least(endangered.into_iter().chain([counted])),
-                self.now().saturating_sub(census.began),
-            )
+            let Some(census) = census.caught_up(self, kv, &disks)? else { return Ok(None) };
+            each.extend(census.still_holds(&disks));
+            for key in census.weak_chunks() {
+                each.extend(query::tolerance_of_chunk(kv, key, &disks)?);
+            }
+            self.now().saturating_sub(census.began)
+        } else {
+            // With their shards, they can fill several pages.
+            let mut after = None;
+            loop {
+                let page = query::tolerance_page(kv, &disks, after)?;
+                each.extend(page.least);
+                after = page.next;
+                if after.is_none() {
+                    break 0;
+                }
+            }
         };
-        Ok(least.map(|Tolerance { nodes, disks, machines, zones }| v1::FaultTolerance {
+        Ok(Tolerance::least(each).map(|Tolerance { nodes, disks, machines, zones }| v1::FaultTolerance {
             nodes: Some(nodes),
             disks,
             machines,

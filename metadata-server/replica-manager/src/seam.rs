@@ -3,13 +3,14 @@
 //!
 //! Timers and measured durations are those of `tokio::time`, which a paused runtime makes virtual.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{Clock, DfsError, Entropy, Incarnation, Position, Secret};
+use dfs_types::{ChunkKey, Clock, DfsError, Entropy, Incarnation, Position, Secret};
 use metadata_core::kv::{KvError, KvPair, KvRead, Space};
 use tokio::time::Instant;
 
@@ -36,6 +37,9 @@ pub trait MetadataLog: Send + Sync {
     /// Proposes in the cluster's own name. After an error the command may still be applied.
     async fn propose(&self, kind: Kind, deadline: Instant) -> Result<v1::CommandResult, DfsError>;
 
+    /// As [`metadata_core::chunk_journal::ChunkJournal::between`], for two views of one leadership.
+    fn chunks_written(&self, older: Position, newer: Position) -> Option<BTreeSet<ChunkKey>>;
+
     fn state_check(&self) -> Result<StateCheck, DfsError>;
 
     /// The view of now, once a majority of the members has had its state hash.
@@ -47,7 +51,7 @@ pub trait MetadataLog: Send + Sync {
     /// Cheap enough for every heartbeat.
     fn status(&self) -> GroupStatus;
 
-    fn membership(&self) -> Membership;
+    fn term(&self) -> u64;
 }
 
 /// The result of the last comparison of the members' state hashes.
@@ -67,12 +71,6 @@ pub struct GroupStatus {
     pub member_out_of_space: Option<String>,
     /// Of the members' wall clocks. None until a majority has reported its time.
     pub median_unix_ms: Option<u64>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct Membership {
-    pub term: u64,
-    pub is_only_member: bool,
 }
 
 /// Wraps the secret from which a node's grant and receipt keys derive, because the state holds no plain key.

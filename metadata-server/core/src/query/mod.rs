@@ -78,8 +78,8 @@ pub use chunks::{
     ChunkView, CopyView, WorstChunk, begins_page, chunk, chunk_of_version, lost_chunk, own_chunk, worst_chunk,
 };
 pub use cluster::{
-    REBALANCE_WORKER, applied, clock, cluster, compared_hash, counters, open_recovery, paused_workers,
-    position_at, recovered_at, scrub, state_hash,
+    REBALANCE_WORKER, applied, clock, cluster, compared_hash, counters, last_recovery, open_recovery,
+    paused_workers, position_at, recovered_at, scrub, state_hash,
 };
 pub(crate) use conversions::chunks_of_page;
 pub use conversions::{
@@ -89,7 +89,7 @@ pub use conversions::{
 pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
-pub use default_copies::{copies_rise_has_step, copies_rising_to};
+pub use default_copies::{copies_rise_has_step, copies_rising_to, highest_min_ack};
 pub use enrollment::{
     enrolled_server, enrolled_servers, has_joined_anew, is_revoked, issuer, join_token, join_tokens,
     must_be_certifiable,
@@ -141,7 +141,9 @@ pub use stripes::{
     recodings_page,
 };
 pub use succession::succession;
-pub use tolerance::{TOLERANCE_PAGE, TolerancePage, tolerance_of_deficits, tolerance_page};
+pub use tolerance::{
+    TOLERANCE_PAGE, TolerancePage, tolerance_of_chunk, tolerance_of_deficits, tolerance_page,
+};
 pub use unlisted::{DeficitTotals, deficit_totals};
 pub use uploads::{parts_page, upload_chunks, upload_entries, upload_head, upload_now};
 pub use usage::{

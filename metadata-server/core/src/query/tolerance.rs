@@ -11,7 +11,7 @@ use crate::rules::chunks::is_shard;
 use crate::rules::stripes::shards_of;
 use crate::tolerance::{ReadableDisks, Tolerance};
 
-/// Chunks in one page.
+/// Rows in one page, those of shards included.
 pub const TOLERANCE_PAGE: usize = 1024;
 /// Of the chunks that lack copies, so many are looked at. Those with the fewest come first.
 const MOST_ENDANGERED: usize = 64;
@@ -45,11 +45,21 @@ pub fn tolerance_page(
 pub fn tolerance_of_deficits(kv: &dyn KvRead, disks: &ReadableDisks) -> Result<Option<Tolerance>, DfsError> {
     let mut each = Vec::new();
     for ((_, key), ()) in rows::scan::<Deficits>(kv, &(), None, MOST_ENDANGERED)? {
-        if let Some(row) = rows::get::<Chunks>(kv, &key)? {
-            each.extend(of_row(kv, key, &row, disks)?);
-        }
+        each.extend(tolerance_of_chunk(kv, key, disks)?);
     }
     Ok(Tolerance::least(each))
+}
+
+/// None if no file has it, or its row is inconsistent. Also for a shard, whose chunk's row is written whenever its own is.
+pub fn tolerance_of_chunk(
+    kv: &dyn KvRead,
+    key: ChunkKey,
+    disks: &ReadableDisks,
+) -> Result<Option<Tolerance>, DfsError> {
+    match rows::get::<Chunks>(kv, &key) {
+        Err(RowError::Inconsistent { .. }) => Ok(None),
+        row => row?.map_or(Ok(None), |row| of_row(kv, key, &row, disks)),
+    }
 }
 
 /// Of the better form of a chunk. None for a chunk in trash, and for a shard.

@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use dfs_types::Position;
+use metadata_core::chunk_journal::ChunkJournal;
 use metadata_core::kv::{KvError, KvPair, KvRead, Space, WriteSet};
 use metadata_core::rows::successor;
 use rocksdb::checkpoint::Checkpoint;
@@ -20,6 +21,7 @@ use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch,
     WriteOptions,
 };
+use server_kit::write_stalls::WriteStalls;
 
 use super::damage::{Damage, is_damage};
 use super::deleted_content::DeletedContent;
@@ -45,10 +47,12 @@ pub struct StateDb {
     fronts: Fronts,
     rare_writes: RareWrites,
     node_writes: NodeWrites,
+    chunk_journal: ChunkJournal,
     /// None: a measurement does without.
     new_ids: Option<NewIds>,
     deleted_content: DeletedContent,
     damage: Damage,
+    stalls: WriteStalls,
     // Dropped after `db`: fields go in order.
     directory: Directory,
     _guard: Option<Arc<dyn Any + Send + Sync>>,
@@ -83,6 +87,7 @@ impl StateDb {
     pub fn open(path: &Path, options: &StoreOptions, create: bool) -> Result<Self, rocksdb::Error> {
         let db = DB::open_cf_descriptors(&state_options(options, create), path, state_families(options))?;
         let mut opened = Self::of(db, path, options.damage.clone());
+        opened.stalls = options.stalls.clone();
         if options.trial.without_new_ids {
             opened.new_ids = None;
         }
@@ -111,9 +116,11 @@ impl StateDb {
             fronts: Fronts::default(),
             rare_writes: RareWrites::default(),
             node_writes: NodeWrites::default(),
+            chunk_journal: ChunkJournal::default(),
             new_ids: Some(NewIds::default()),
             deleted_content: DeletedContent::default(),
             damage,
+            stalls: WriteStalls::default(),
             directory,
             _guard: None,
         }
@@ -226,12 +233,15 @@ impl StateDb {
         for (key, value) in rows {
             batch.put(key, value);
         }
+        self.chunk_journal.record(writes);
         let _writing = self.fronts.writing(writes);
         let _writing_rare = self.rare_writes.writing(writes);
         let _writing_nodes = self.node_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
         let mut options = WriteOptions::default();
         options.disable_wal(true);
+        // It waits when the write buffers are full, because their flush hangs.
+        let _pending = self.stalls.begin();
         self.db.write_opt(batch, &options).map_err(|error| self.failed(error))?;
         metrics::counter!("fs_state_rows_written_total").increment(writes.len() as u64);
         metrics::counter!("fs_state_bytes_written_total").increment(bytes as u64);
@@ -446,6 +456,11 @@ impl StateView {
     /// The last position of the last applied entry, or zero if nothing was applied.
     pub fn position(&self) -> Position {
         self.inner.position
+    }
+
+    /// That of the view's database. It goes on beyond the view.
+    pub fn chunk_journal(&self) -> &ChunkJournal {
+        &self.inner.db.chunk_journal
     }
 }
 

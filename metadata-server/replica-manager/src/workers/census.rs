@@ -1,8 +1,8 @@
 //! The one sequential pass over all chunks. It finds how many disks, machines and zones may fail, and marks work for `trim.rs` and
 //! `domain_balance.rs`. It proposes nothing.
 //!
-//! A pass begins at a random key and wraps, so leaders that change often leave out no range. Whatever changes during a pass has the
-//! next one.
+//! A pass begins at a random key and wraps, so leaders that change often leave out no range. Work that arises during a pass has the
+//! next one. The census does not wait for that: each step brings it up to date with the chunks that were written.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -54,7 +54,9 @@ pub struct ChunkPass {
 struct Pass {
     /// The last one is read next.
     left: Vec<RangeInclusive<ChunkKey>>,
-    census: Census,
+    began: MonotonicMillis,
+    /// None: it has missed some writes.
+    census: Option<Census>,
     marks_surplus: bool,
     marks_crowded: bool,
     has_found_surplus: bool,
@@ -117,8 +119,15 @@ impl ChunkPass {
             manager.entropy.fill(&mut chunk);
             let drawn = ChunkKey { realm: RealmId(manager.draw16()), chunk: ChunkId(chunk) };
             let left = query::ranges_of_pass(view, drawn)?.into_iter().rev().collect();
-            let census = Census::new(now);
-            self.pass = Some(Pass { left, census, marks_surplus, marks_crowded, has_found_surplus: false });
+            let census = Some(Census::new(now, query::applied(view)?));
+            self.pass = Some(Pass {
+                left,
+                began: now,
+                census,
+                marks_surplus,
+                marks_crowded,
+                has_found_surplus: false,
+            });
             (self.disks, self.domains, self.holders) = (disks, domains, holders);
         }
         Ok(())
@@ -129,7 +138,7 @@ impl ChunkPass {
         if pass.marks_crowded {
             self.balance_due = now + timing.inventory_interval_ms;
         }
-        let rest = (u64::from(REST_FACTOR) * (now - pass.census.began)).min(timing.inventory_interval_ms);
+        let rest = (u64::from(REST_FACTOR) * (now - pass.began)).min(timing.inventory_interval_ms);
         if pass.has_found_surplus {
             let pauses = timing.background_ms.saturating_mul(self.repeat_pauses);
             self.repeat_due = Some(now.saturating_add(rest.max(pauses)));
@@ -139,21 +148,46 @@ impl ChunkPass {
         }
         if needs_census {
             self.census_due = now + rest.max(timing.background_ms.saturating_mul(PAUSES_BETWEEN_PASSES));
-            self.manager.registry.set_census(Some(pass.census));
+            self.manager.registry.set_census(pass.census);
         }
+    }
+
+    /// Brings the last census, and that of the pass under way, to this view.
+    async fn catch_up(&mut self, view: &View, table: &NodeTable) -> Result<(), DfsError> {
+        let running = self.pass.as_ref().and_then(|pass| pass.census.clone());
+        let mut both = [self.manager.registry.census(), running];
+        if both.iter().any(Option::is_some) {
+            let (manager, view, disks) =
+                (Arc::clone(&self.manager), view.clone(), self.manager.readable_disks(table));
+            let reading = self.manager.scan("the update of the census", move || {
+                both.map(|census| census.map_or(Ok(None), |census| census.caught_up(&manager, &view, &disks)))
+            });
+            let [last, running] = reading.await?;
+            both = [last?, running?];
+        }
+        let [last, running] = both;
+        if last.as_ref().is_none_or(|census| census.was_lowered) {
+            self.census_due = 0;
+        }
+        self.manager.registry.set_census(last);
+        if let Some(pass) = &mut self.pass {
+            pass.census = running;
+        }
+        Ok(())
     }
 }
 
 impl Work for ChunkPass {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        let (began, view) = (Instant::now(), self.manager.view()?);
-        // The status looks at so few by itself.
-        let needs_census = query::counters(&view)?.chunks > query::TOLERANCE_PAGE as u64;
+        let view = self.manager.view()?;
+        let needs_census = self.manager.needs_census(&view)?;
         if !needs_census {
             self.manager.registry.set_census(None);
-            self.census_due = 0;
         }
         let table = NodeTable::load(&self.manager, &view)?;
+        self.catch_up(&view, &table).await?;
+        // A rest for the time of that would leave more to catch up with at each step.
+        let began = Instant::now();
         if self.pass.as_ref().is_none_or(|pass| !pass.marks_surplus) {
             self.begin(&view, &table, needs_census)?;
         }
@@ -161,11 +195,14 @@ impl Work for ChunkPass {
         // After an error the same page is read again.
         let keys = pass.left.last().cloned().expect("a pass ends with its last range");
         let disks = self.manager.readable_disks(&table);
+        let limit = self.manager.page(query::TOLERANCE_PAGE);
         let reading = self.manager.scan("the pass over all chunks", move || {
-            query::range_page(&view, &keys, query::TOLERANCE_PAGE, Some(&disks)).map(|page| (page, disks))
+            query::range_page(&view, &keys, limit, Some(&disks)).map(|page| (page, disks))
         });
         let (page, disks) = reading.await??;
-        pass.census.add(page.least, &disks);
+        if let Some(census) = &mut pass.census {
+            census.add(page.least, &disks);
+        }
         if pass.marks_surplus {
             pass.has_found_surplus |= page.chunks.iter().any(has_surplus);
             self.surplus.mark(page.chunks.iter().filter(|chunk| has_surplus(chunk)));

@@ -1,13 +1,14 @@
 //! This server's side of the replica manager's seam: Raft as its log, and the keyring for the secrets of nodes.
 //! `node_control.rs` has the calls to nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{Clock, DfsError, Incarnation, Secret};
-use replica_manager::{GroupStatus, Membership, MetadataLog, NodeSecrets, StateCheck, View};
+use dfs_types::{ChunkKey, Clock, DfsError, Incarnation, Position, Secret};
+use replica_manager::{GroupStatus, MetadataLog, NodeSecrets, StateCheck, View};
 use tokio::time::Instant;
 
 use crate::keyring::Keyring;
@@ -39,6 +40,10 @@ impl MetadataLog for RaftLog {
         propose_as_cluster(&self.consensus, kind, unix_ms, deadline).await
     }
 
+    fn chunks_written(&self, older: Position, newer: Position) -> Option<BTreeSet<ChunkKey>> {
+        self.consensus.local_view().ok()?.chunk_journal().between(older, newer)
+    }
+
     fn state_check(&self) -> Result<StateCheck, DfsError> {
         Ok(match self.consensus.compares_state(&self.consensus.local_view()?)? {
             false => StateCheck::NotCompared,
@@ -62,11 +67,8 @@ impl MetadataLog for RaftLog {
         }
     }
 
-    fn membership(&self) -> Membership {
-        Membership {
-            term: self.consensus.metrics_snapshot().term,
-            is_only_member: self.consensus.addresses().len() == 1,
-        }
+    fn term(&self) -> u64 {
+        self.consensus.metrics_snapshot().term
     }
 }
 
