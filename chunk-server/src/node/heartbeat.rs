@@ -23,6 +23,7 @@ use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
 use super::scrub_state::ScrubStatus;
 use super::seen_position::SeenPosition;
+use super::stall_monitor::StallMonitor;
 use super::workers::NodeWorkers;
 use super::{disk_state, revoked};
 use crate::blocking::BlockingPool;
@@ -83,6 +84,7 @@ pub struct Heartbeats {
     backing: Option<device::Backing>,
     usage: Usage,
     disk_state: DiskState,
+    stall_monitor: StallMonitor,
     interval: Duration,
     opening_pause: Duration,
     /// What was logged since the cluster last took a call. It is not logged every second.
@@ -93,7 +95,9 @@ pub struct Heartbeats {
 
 impl Heartbeats {
     pub fn new(membership: Membership) -> Self {
+        let path = membership.data_dir.lock().expect("no panic while the identity is held").path().to_owned();
         Self {
+            stall_monitor: StallMonitor::new(membership.node.stalls.clone(), &path),
             membership,
             failures_in_a_row: 0,
             registered: None,
@@ -142,7 +146,7 @@ impl Heartbeats {
     fn refused(&mut self, address: &str, error: DfsError) -> Duration {
         telemetry::heartbeat_failed();
         telemetry::redundancy_unknown();
-        self.membership.health.not_ready(REGISTRATION, error.message.clone());
+        self.membership.health.not_ready_because(REGISTRATION, &error.reason(), error.message.clone());
         self.failures_in_a_row = 0;
         self.membership.metadata.turn();
         if self.is_new(&error.message) {
@@ -307,6 +311,7 @@ impl Heartbeats {
             refusals: refusals.clone(),
             transfers: peers.transfers().take(),
             answers_probes: true,
+            write_stalled_ms: self.stall_monitor.poll(),
             traffic: Some(telemetry::TRAFFIC.totals()),
             program_replaced: server_kit::program_file::is_replaced(),
             zone: self.membership.zone.clone(),
@@ -400,6 +405,10 @@ impl Heartbeats {
     }
 
     async fn look_at_usage(&mut self) {
+        // The stalled write may hold the store's lock, and each try would then take another thread from the reads.
+        if self.membership.node.stalls.stalled_for().is_some() {
+            return;
+        }
         let Some(store) = self.membership.node.opened_store() else { return };
         let looking = self.membership.pool.run(move || store.usage());
         match tokio::time::timeout(USAGE_DEADLINE, looking).await {

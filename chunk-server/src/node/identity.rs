@@ -24,7 +24,7 @@ use crate::store::StoreKind;
 
 const FILE: &str = "IDENTITY";
 const FOUNDING: &str = "FOUNDING";
-const LOCK: &str = "LOCK";
+pub(super) const LOCK: &str = "LOCK";
 /// The format says which store the directory has. Releases without the flat store know only format 1, so they refuse
 /// its directories before they touch them.
 const SEGMENT_FORMAT: u32 = 1;

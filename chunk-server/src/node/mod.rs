@@ -12,6 +12,7 @@ pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
 pub(crate) mod seen_position;
+mod stall_monitor;
 pub mod workers;
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
@@ -23,6 +24,7 @@ use dfs_proto::v1::DiskState;
 use dfs_types::{
     ChunkId, Clock, ClusterId, DfsError, ErrorCode, Incarnation, MonotonicMillis, NodeId, Position, RealmId,
 };
+use server_kit::write_stalls::WriteStalls;
 
 use crate::store::ChunkStore;
 use clock::ClusterClock;
@@ -34,6 +36,7 @@ pub struct Node {
     pub incarnation: Incarnation,
     pub cluster: ClusterId,
     pub faults: Faults,
+    pub stalls: WriteStalls,
     /// The listener shares them. It must not hold the node, or a slow handshake would keep the store from closing.
     pub refusals: Arc<Refusals>,
     clock: ClusterClock,
@@ -59,6 +62,7 @@ impl Node {
             incarnation,
             cluster,
             faults: Faults::default(),
+            stalls: WriteStalls::default(),
             refusals: Arc::default(),
             clock: ClusterClock::new(clock),
             keys: RwLock::new(None),

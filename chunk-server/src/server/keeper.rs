@@ -215,7 +215,7 @@ impl Keeper {
             Err(error) => tracing::warn!(%error, "the store does not say its usage"),
         }
         let lock = self.data_dir.lock().expect("no panic while the directory is held").lock();
-        let (store, watch) = WatchedStore::new(store, lock);
+        let (store, watch) = WatchedStore::new(store, lock, self.node.stalls.clone());
         self.node.open_store(Arc::new(store));
         self.health.ready(STORE);
         watch

@@ -132,7 +132,7 @@ mod tests {
         let settings = Settings::new(Incarnation([1; 16])).with_segment_bytes(4 << 20);
         let settings = Settings { ballast: false, ..settings };
         let (store, _) = SegmentStore::open_directory(folder.path(), Arc::new(OsEntropy), settings).unwrap();
-        let (store, _watch) = WatchedStore::new(Arc::new(store), control);
+        let (store, _watch) = WatchedStore::new(Arc::new(store), control, Default::default());
         sample.put(&store, 5).unwrap();
         for round in 0..2 {
             let fetched = fetched_by(|| assert_eq!(verify(&store, &sample.key), Ok(Verdict::Good)));

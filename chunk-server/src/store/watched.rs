@@ -1,18 +1,24 @@
 //! A store that can be closed while callers still hold it. After the first answer that says "the index is damaged" it
 //! refuses all calls. The keeper (`server/keeper.rs`) hears of that, and also when nobody holds the store any more, so that
 //! it can be opened again. The keeper hears too when the store stops taking changes, and decides when to close it.
+//! Its writes are tracked, so that the node can report one that stalls. Compaction is not, because a step may take long.
 //!
 //! Crash promise: that of the store inside. A refused call did nothing.
 
 use std::fs::File;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_types::Position;
+use server_kit::write_stalls::{PendingWrite, WriteStalls};
 use tokio::sync::{Notify, oneshot};
 
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
+
+/// Behind a write that has been stalled for so long, others are refused. They would hang too, and leave no thread for reads.
+const REFUSE_AFTER: Duration = Duration::from_secs(10);
 
 /// The store as its callers see it.
 pub struct WatchedStore {
@@ -47,6 +53,7 @@ pub enum Trouble {
 struct Shared {
     store: Arc<dyn ChunkStore>,
     signal: Arc<Signal>,
+    stalls: WriteStalls,
     _lock: Arc<File>,
     _gone: oneshot::Sender<()>,
 }
@@ -58,10 +65,10 @@ struct WatchedWriter {
 
 impl WatchedStore {
     /// Takes the only handle on `store`, and holds the lock of its directory as long as somebody uses it.
-    pub fn new(store: Arc<dyn ChunkStore>, lock: Arc<File>) -> (Self, Watch) {
+    pub fn new(store: Arc<dyn ChunkStore>, lock: Arc<File>, stalls: WriteStalls) -> (Self, Watch) {
         let signal = Arc::new(Signal::default());
         let (sender, gone) = oneshot::channel();
-        let shared = Arc::new(Shared { store, signal: signal.clone(), _lock: lock, _gone: sender });
+        let shared = Arc::new(Shared { store, signal: signal.clone(), stalls, _lock: lock, _gone: sender });
         (Self { shared }, Watch { signal, gone })
     }
 }
@@ -99,6 +106,15 @@ impl Shared {
         self.heard(work(self.store.as_ref()))
     }
 
+    fn admit_write(&self) -> Result<PendingWrite, StoreError> {
+        match self.stalls.stalled_for().filter(|age| *age >= REFUSE_AFTER) {
+            Some(age) => {
+                Err(StoreError::Io(format!("an earlier write has been stalled for {} s", age.as_secs())))
+            }
+            None => Ok(self.stalls.begin()),
+        }
+    }
+
     fn open(&self) -> Result<(), StoreError> {
         if self.signal.closed.load(Ordering::Acquire) {
             return Err(StoreError::IndexDamaged("the store is closed and is opened again".to_owned()));
@@ -132,6 +148,7 @@ impl ChunkStore for WatchedStore {
         sealed_length: u64,
         epoch: Position,
     ) -> Result<Box<dyn ChunkWriter>, StoreError> {
+        let _pending = self.shared.admit_write()?;
         let inner = self.shared.call(|store| store.begin(key, sealed_length, epoch))?;
         Ok(Box::new(WatchedWriter { inner, shared: self.shared.clone() }))
     }
@@ -153,6 +170,7 @@ impl ChunkStore for WatchedStore {
     }
 
     fn change(&self, key: &ChunkKey, change: Change) -> Result<Changed, StoreError> {
+        let _pending = self.shared.admit_write()?;
         self.shared.call(|store| store.change(key, change))
     }
 
@@ -176,12 +194,14 @@ impl ChunkStore for WatchedStore {
 impl ChunkWriter for WatchedWriter {
     fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
         self.shared.open()?;
+        let _pending = self.shared.stalls.begin();
         let result = self.inner.write(bytes);
         self.shared.heard(result)
     }
 
     fn finish(self: Box<Self>, groups: &[[u8; 32]]) -> Result<ChunkMeta, StoreError> {
         self.shared.open()?;
+        let _pending = self.shared.stalls.begin();
         let Self { inner, shared } = *self;
         shared.heard(inner.finish(groups))
     }

@@ -3,10 +3,13 @@
 use dfs_proto::v1;
 
 use crate::machines::machine_of;
-use crate::{Finding, text};
+use crate::{Condition, Finding, Remedy, Severity, Step, text};
+
+/// A shorter stall is a warning, because an overloaded disk has them too.
+const HUNG_AFTER_MS: u64 = 10_000;
 
 pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
-    let members = status.members.iter().flat_map(of_member);
+    let members = status.members.iter().flat_map(of_member).chain(crate::member_progress::findings(status));
     let nodes = status.nodes.iter().flat_map(|node| of_node(node, status.recovery.is_some()));
     members.chain(nodes).chain(status.gateways.iter().filter_map(of_gateway)).collect()
 }
@@ -15,14 +18,19 @@ pub fn distrust_remedy(name: &str) -> String {
     format!("`dfsctl node drain {name}`, or remove the cause and `dfsctl node trust {name}`")
 }
 
-/// The end of a remedy, for a server of a machine that has joined.
-fn if_machine_is_lost(server: &str) -> String {
-    machine_of(server).map_or_else(String::new, |machine| {
-        format!(
-            ". If the whole machine is lost, join another with `dfsctl cluster token create HOST --replaces {machine}`, and then \
-             `dfsctl machine remove {machine}`"
-        )
-    })
+/// With a last step for a server of a machine that has joined.
+fn or_replace_machine(server: &str, steps: impl IntoIterator<Item = Step>) -> Vec<Step> {
+    steps.into_iter().chain(machine_of(server).map(|machine| Remedy::ReplaceMachine.on(machine))).collect()
+}
+
+/// The drain comes first, so the disk is given up only when it has no copy left.
+fn failing_disk(name: &str) -> Vec<Step> {
+    let replace = machine_of(name).map(|_| Remedy::ReplaceDisk);
+    let way_out = [Remedy::DrainNode]
+        .into_iter()
+        .chain(replace)
+        .map(|remedy| remedy.on(name).only_if(Condition::DiskFailing));
+    [Remedy::RepairDisk.on(name)].into_iter().chain(way_out).collect()
 }
 
 fn of_member(member: &v1::Member) -> Vec<Finding> {
@@ -30,12 +38,9 @@ fn of_member(member: &v1::Member) -> Vec<Finding> {
     let mut found = Vec::new();
     if member.waits_to_be_added {
         let message = format!("metadata server {name} runs with an empty disk and takes no part");
-        found.push(Finding::problem("member_waits", message, format!("`dfsctl cluster members add {name}`")));
+        found.push(Finding::problem("member_waits", message, [Remedy::AddMember.on(name)]));
     } else if !member.reachable {
-        let remedy = format!(
-            "start it, or take it out with `dfsctl cluster members remove {name}`{}",
-            if_machine_is_lost(name)
-        );
+        let remedy = or_replace_machine(name, [Remedy::StartServer.on(name), Remedy::RemoveMember.on(name)]);
         found.push(Finding::problem(
             "member_down",
             format!("metadata server {name} does not answer"),
@@ -52,7 +57,8 @@ fn of_member(member: &v1::Member) -> Vec<Finding> {
     }
     if let Some(keys) = member.keys.as_ref().filter(|keys| !keys.trouble.is_empty()) {
         let message = format!("metadata server {name} does not use its master key file: {}", keys.trouble);
-        let remedy = "put the right file there; `dfsctl key status` shows what is needed";
+        let remedy =
+            "keep a copy of that file, and put the right one there; `dfsctl key status` shows what is needed";
         found.push(Finding::problem("master_key_file", message, remedy));
     }
     found
@@ -60,13 +66,21 @@ fn of_member(member: &v1::Member) -> Vec<Finding> {
 
 fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
     let name = &node.node_id;
-    let has_joined = machine_of(name).is_some();
     let mut found: Vec<Finding> = of_node_state(node, in_recovery).into_iter().collect();
     if node.distrusted {
         let message = format!("chunk server {name} has failed a proof of possession");
-        found.push(Finding::problem("node_distrusted", message, distrust_remedy(name)));
+        let drain = Remedy::DrainNode.on(name).only_if(Condition::DiskFailing);
+        found.push(Finding::problem("node_distrusted", message, [Remedy::TrustNode.on(name), drain]));
     }
-    if node.degraded {
+    if node.write_stalled_ms > 0 {
+        let message = format!(
+            "a write to the disk of chunk server {name} has hung for {} s",
+            node.write_stalled_ms / 1000
+        );
+        let severity =
+            if node.write_stalled_ms < HUNG_AFTER_MS { Severity::Warning } else { Severity::Problem };
+        found.push(Finding { severity, ..Finding::problem("node_stalled", message, failing_disk(name)) });
+    } else if node.degraded {
         let message = format!("chunk server {name} is much slower than the others, or its transfers stall");
         let remedy =
             "check its network link, its MTU and its disk; it comes back by itself once the cause is gone";
@@ -75,18 +89,12 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
     if node.absence_held {
         let message =
             format!("chunk server {name} lacked {} chunks at its last inventory", node.absent_chunks);
-        let remedy = format!("bring its disk back, or `dfsctl node confirm-loss {name}`");
+        let remedy = [Remedy::MountDisk.on(name), Remedy::ConfirmLoss.on(name)];
         found.push(Finding::problem("loss_unconfirmed", message, remedy));
     }
     match node.disk_state() {
         v1::DiskState::ReadOnly => {
-            let how = if has_joined {
-                format!(" with `dfsctl disk replace {name}` on its machine")
-            } else {
-                String::new()
-            };
-            let remedy =
-                format!("repair the disk, or `dfsctl node drain {name} --wait` and then replace it{how}");
+            let remedy = failing_disk(name);
             found.push(Finding::problem(
                 "disk_read_only",
                 format!("the disk of chunk server {name} takes no writes"),
@@ -94,13 +102,7 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
             ));
         }
         v1::DiskState::Full if node.state() == v1::NodeState::Up => {
-            let more = if has_joined {
-                "a disk with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)"
-            } else {
-                "a chunk server"
-            };
-            let remedy =
-                format!("add {more}, or free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`");
+            let remedy = [Remedy::AddDisk.on(name), Remedy::PurgeTrash.step()];
             found.push(Finding::problem("node_full", format!("chunk server {name} is full"), remedy));
         }
         _ => {}
@@ -110,6 +112,15 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
 
 fn of_node_state(node: &v1::NodeInfo, in_recovery: bool) -> Option<Finding> {
     let name = &node.node_id;
+    if node.waits_reason == "disk_changed" {
+        let message = format!(
+            "chunk server {name} is not accepted: its {} chunks are on another data directory",
+            node.chunks
+        );
+        let steps =
+            [Remedy::MountDisk, Remedy::RestartServer, Remedy::ReplaceNode].map(|remedy| remedy.on(name));
+        return Some(Finding::problem("node_waits", message, steps).with_reason("disk_changed"));
+    }
     if !node.waits_for.is_empty() {
         return Some(Finding::problem(
             "node_waits",
@@ -119,34 +130,32 @@ fn of_node_state(node: &v1::NodeInfo, in_recovery: bool) -> Option<Finding> {
     }
     let is_down = format!("chunk server {name} is down");
     match node.state() {
-        v1::NodeState::Draining if node.chunks == 0 => Some(Finding::problem(
-            "node_drained",
-            format!("chunk server {name} is drained"),
-            format!("`dfsctl node remove {name}`"),
-        )),
         v1::NodeState::Down if node.maintenance_until_unix_ms > 0 => {
-            let remedy = format!(
-                "start it before its maintenance ends at {}",
+            let message = format!(
+                "{is_down}, and its maintenance ends at {}",
                 text::time(node.maintenance_until_unix_ms)
             );
-            Some(Finding::warning("node_down", is_down, remedy))
+            Some(
+                Finding::warning("node_down", message, [Remedy::StartServer.on(name)])
+                    .with_reason("in_maintenance"),
+            )
         }
         // Its disk may have the only copies, and an empty one in its place would give them up.
         v1::NodeState::Down if in_recovery => {
-            let remedy = "start it, or join its machine again with this disk. If the disk is lost, `dfsctl machine remove --absent` \
-                          retires it after the recovery";
-            Some(Finding::problem("node_down", is_down, remedy))
+            let join = machine_of(name).map(|_| Step::manual("on a new machine, join again with this disk"));
+            let later = Step::manual("it can be removed after the recovery").only_if(Condition::DiskLost);
+            let steps: Vec<Step> =
+                [Remedy::StartServer.on(name)].into_iter().chain(join).chain([later]).collect();
+            Some(Finding::problem("node_down", is_down, steps))
         }
         v1::NodeState::Down => {
-            let way_out = match machine_of(name) {
-                Some(_) => format!("`dfsctl disk replace {name}` on its machine starts it on a new one"),
-                None => format!("`dfsctl node remove {name}` takes it out"),
+            let way_out: &[Remedy] = match machine_of(name) {
+                Some(_) => &[Remedy::ShowNode, Remedy::ReplaceDisk],
+                None => &[Remedy::ShowNode, Remedy::RetireNode],
             };
-            let remedy = format!(
-                "start it; if its disk is lost, `dfsctl node show {name}` says what only it has, and {way_out}{}",
-                if_machine_is_lost(name)
-            );
-            Some(Finding::problem("node_down", is_down, remedy))
+            let way_out = way_out.iter().map(|remedy| remedy.on(name).only_if(Condition::DiskLost));
+            let steps = or_replace_machine(name, [Remedy::StartServer.on(name)].into_iter().chain(way_out));
+            Some(Finding::problem("node_down", is_down, steps))
         }
         _ => None,
     }
@@ -161,10 +170,10 @@ fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
                 "gateway {name} at {address} has been silent since {}",
                 text::time(gateway.last_seen_unix_ms)
             );
-            let remedy = format!(
-                "start it; if it is lost, revoke its certificate (`dfsctl cluster certificates ls`), or wait 25 hours{}",
-                if_machine_is_lost(name)
-            );
+            let revoke =
+                Step::manual("revoke its certificate (`dfsctl cluster certificates ls`), or wait 25 hours");
+            let remedy =
+                or_replace_machine(name, [Remedy::StartServer.on(name), revoke.only_if(Condition::Unwanted)]);
             Some(Finding::problem("gateway_down", message, remedy))
         }
         v1::GatewayState::Up if gateway.version.is_empty() => {
@@ -183,7 +192,6 @@ fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Severity;
 
     #[test]
     fn a_degraded_node_is_a_warning() {
@@ -212,6 +220,6 @@ mod tests {
         assert!(by_hand.contains("`dfsctl node remove n1`") && !by_hand.contains("machine"));
         assert_eq!([down("n1", 0).severity, down("n1", 5).severity], [Severity::Problem, Severity::Warning]);
         let absent = v1::NodeInfo { state: v1::NodeState::Down.into(), ..Default::default() };
-        assert!(of_node_state(&absent, true).unwrap().remedy.contains("--absent"));
+        assert!(of_node_state(&absent, true).unwrap().remedy.contains("after the recovery"));
     }
 }

@@ -6,6 +6,8 @@
 //! everywhere. The *score* is the median vote of at least two observers, so one that lies condemns nobody. A node whose score stays
 //! low is *degraded*. That only changes the order in which nodes are chosen.
 //!
+//! A node that reports a stalled write of its own needs no votes: it has the score 0 and is degraded for as long as that lasts.
+//!
 //! Pure: the time is passed in. It is memory of one leadership.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,9 +79,10 @@ struct ScoredNode {
     /// Earlier observations do not count.
     settled: MonotonicMillis,
     probe_round: u64,
+    is_stalled: bool,
     score: Option<u32>,
     low_since: Option<MonotonicMillis>,
-    /// Some while it is degraded.
+    /// Some while it is degraded by votes.
     held_until: Option<MonotonicMillis>,
     /// The last hold, and when the node recovered from it.
     hold_ms: u64,
@@ -111,6 +114,13 @@ impl NodeHealth {
         }
         (scored.heard, scored.answers_probes) = (now, answers_probes);
         address.clone_into(&mut scored.address);
+    }
+
+    /// A change makes the next evaluation due.
+    pub fn set_stalled(&mut self, node: &NodeId, is_stalled: bool) {
+        if let Some(scored) = self.nodes.get_mut(node).filter(|scored| scored.is_stalled != is_stalled) {
+            (scored.is_stalled, self.evaluated) = (is_stalled, 0);
+        }
     }
 
     pub fn forget(&mut self, node: &NodeId) {
@@ -181,14 +191,15 @@ impl NodeHealth {
         }
         let mut changes = Vec::new();
         for (node, scored) in &mut self.nodes {
-            if scored.update(votes.get(node).map(Vec::as_slice).unwrap_or_default(), now) {
-                let degraded = scored.held_until.is_some();
+            scored.update(votes.get(node).map(Vec::as_slice).unwrap_or_default(), now);
+            let degraded = scored.is_degraded();
+            if degraded != self.degraded.contains(node) {
                 changes.push(HealthChange { node: node.clone(), degraded, score: scored.score });
             }
         }
         let ring = self.nodes.iter().filter(|(_, scored)| scored.can_be_probed(now));
         self.ring = ring.map(|(node, _)| node.clone()).collect();
-        let degraded = self.nodes.iter().filter(|(_, scored)| scored.held_until.is_some());
+        let degraded = self.nodes.iter().filter(|(_, scored)| scored.is_degraded());
         self.degraded = Arc::new(degraded.map(|(node, _)| node.clone()).collect());
         changes
     }
@@ -213,31 +224,33 @@ impl ScoredNode {
         now < self.heard + NODE_SUSPECT_MS
     }
 
+    fn is_degraded(&self) -> bool {
+        self.is_stalled || self.held_until.is_some()
+    }
+
     fn can_be_probed(&self, now: MonotonicMillis) -> bool {
         self.answers_probes && self.is_alive(now) && now >= self.settled
     }
 
-    /// True if the node has become degraded, or has recovered. A silent node does neither: liveness has it.
-    fn update(&mut self, votes: &[Vote], now: MonotonicMillis) -> bool {
+    /// A silent node is neither degraded nor recovers: liveness has it.
+    fn update(&mut self, votes: &[Vote], now: MonotonicMillis) {
         if !self.is_alive(now) {
             (self.score, self.low_since) = (None, None);
-            return false;
+            return;
         }
         let is_low = |score: Option<u32>| score.is_some_and(|score| score < DEGRADED_BELOW);
-        self.score = score_of(votes, 0);
+        self.score = if self.is_stalled { Some(0) } else { score_of(votes, 0) };
         self.low_since = is_low(self.score).then_some(self.low_since.unwrap_or(now));
         match (self.held_until, self.low_since) {
             (None, Some(since)) if is_low(score_of(votes, since + CONFIRM_MS)) => {
                 let is_relapse = self.hold_ms > 0 && now < self.recovered + LONGEST_HOLD_MS;
                 self.hold_ms = if is_relapse { LONGEST_HOLD_MS.min(2 * self.hold_ms) } else { FIRST_HOLD_MS };
                 self.held_until = Some(now + self.hold_ms);
-                true
             }
             (Some(until), _) if now >= until && self.score.is_none_or(|score| score >= RECOVERED_FROM) => {
                 (self.held_until, self.recovered) = (None, now);
-                true
             }
-            _ => false,
+            _ => {}
         }
     }
 }

@@ -73,6 +73,7 @@ impl NodeRegistry {
             (life.capacity, life.used) = (heartbeat.capacity, heartbeat.used);
         }
         life.free = heartbeat.free;
+        life.write_stalled_ms = heartbeat.write_stalled_ms;
         life.reclaimable = heartbeat.reclaimable;
         life.disk_state = match heartbeat.disk_state() {
             _ if heartbeat.index_rebuilding => v1::DiskState::Unspecified,

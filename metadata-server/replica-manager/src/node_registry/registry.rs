@@ -50,6 +50,8 @@ pub struct NodeLife {
     pub reclaimable: u64,
     /// Unspecified until a heartbeat has said it.
     pub disk_state: v1::DiskState,
+    /// As in its last heartbeat.
+    pub write_stalled_ms: u64,
     /// The chunk that it last reported as damaged.
     pub last_damaged: Option<ChunkKey>,
     /// Its store is being opened, or its index made again: it takes nothing yet, and what it has room for is not known.
@@ -133,6 +135,10 @@ impl NodeRegistry {
         *known = Known { term, listening_since: now, lives: lives.collect(), ..Known::default() };
     }
 
+    pub(crate) fn listening_since(&self) -> MonotonicMillis {
+        self.lock().listening_since
+    }
+
     pub fn life(&self, node: &NodeId) -> Option<NodeLife> {
         self.lock().lives.get(node).cloned()
     }
@@ -190,6 +196,7 @@ impl NodeLife {
             free: 0,
             reclaimable: 0,
             disk_state: v1::DiskState::Unspecified,
+            write_stalled_ms: 0,
             last_damaged: None,
             index_rebuilding: false,
             version: String::new(),

@@ -20,6 +20,7 @@ impl NodeRegistry {
         let (changes, probe) = {
             let health = &mut self.lock().health;
             health.heard(node, &heartbeat.address, heartbeat.answers_probes, now);
+            health.set_stalled(node, heartbeat.write_stalled_ms > 0);
             health.observed(&Observer::Node(node.clone()), &heartbeat.transfers, now);
             (health.evaluate(now), health.next_probe(node, now))
         };

@@ -64,6 +64,19 @@ impl Fleet {
 }
 
 #[test]
+fn a_node_that_reports_a_stall_is_degraded_while_it_lasts_however_fast_its_probes_are() {
+    let mut fleet = Fleet::new(3);
+    for (is_stalled, score, degraded) in [(true, 0, vec![id(1)]), (false, 100, vec![])] {
+        fleet.health.set_stalled(&id(1), is_stalled);
+        for seconds in [1, 100] {
+            fleet.run(seconds, |_, _, _| FAST);
+            assert_eq!((fleet.health.score(&id(1)), &fleet.degraded()), (Some(score), &degraded));
+        }
+    }
+    assert_eq!(fleet.changes, 2);
+}
+
+#[test]
 fn a_slow_node_alone_is_degraded_within_a_minute_and_comes_back() {
     for (count, phase) in [(3, 0), (4, 1), (5, 0), (5, 7), (5, 13), (6, 2), (12, 3), (100, 4)] {
         let mut fleet = Fleet::new(count);

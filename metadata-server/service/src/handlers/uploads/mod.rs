@@ -3,7 +3,8 @@
 pub mod plan;
 
 pub mod inline;
-pub(crate) mod stripes;
+pub(crate) mod stalled_nodes;
+mod stripes;
 pub(crate) mod transaction;
 
 mod deferred;

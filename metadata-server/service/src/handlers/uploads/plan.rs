@@ -8,7 +8,7 @@ use std::sync::Arc;
 use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
 use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
-use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, UploadId};
+use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, Step, UploadId};
 use metadata_core::authz::Viewer;
 use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place, place_healthy};
@@ -65,7 +65,7 @@ impl Session {
                 format!("a plan has at most {MAX_PLAN_CHUNKS} chunks"),
             ));
         }
-        let exclude = excluded(&request.exclude_nodes)?;
+        let mut exclude = excluded(&request.exclude_nodes)?;
         if row.state() != v1::UploadState::Open {
             return Err(DfsError::new(
                 ErrorCode::UploadNotFound,
@@ -81,6 +81,7 @@ impl Session {
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
             let stored = self.stored_already(&table, view, realm, &policy, &request.sealed).await?;
+            self.exclude_stalled(&table, &policy, &mut exclude);
             let striping = match direct_code(row) {
                 Some(code) => {
                     let domains_in_cluster = table.domains_in_cluster();
@@ -278,11 +279,12 @@ impl Session {
         self.must_have_space(table, min_ack, sealed_length)?;
         if let Some(at) = table.iter().find(|at| live < min_ack && at.alive && at.row.distrusted) {
             let message = format!(
-                "{min_ack} nodes must have the chunk before a commit and {live} can: {} has failed a proof of possession \
-                 (see `dfsctl node ls`)",
+                "{min_ack} nodes must have the chunk before a commit and {live} can: {} has failed a proof of possession",
                 at.node
             );
-            return Err(DfsError::new(ErrorCode::NotEnoughNodes, message));
+            let remedy = " (see `dfsctl node ls`)";
+            let error = DfsError::new(ErrorCode::NotEnoughNodes, message).with_reason("node_distrusted");
+            return Err(error.with_remedy(remedy, [Step::new("show_node", &[at.node.as_str()])]));
         }
         let excluded = roomy.iter().filter(|candidate| exclude.contains(&candidate.node)).count();
         Err(DfsError::new(
