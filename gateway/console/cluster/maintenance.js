@@ -28,11 +28,11 @@ function BeginMaintenance({ machine: { name, nodeIds } }) {
     useLoad(() => checkStop(name), [name]),
     ({ machines, stopObstacles: obstacles }) => {
       const others = machines.filter((other) => other.name !== name && other.maintenanceUntilUnixMs !== "0");
-      const overlap = `Already in maintenance: ${shown(others.map((other) => other.name).join(", "))}. This check counts on all servers that run now, so stop one machine at a time.`;
+      const overlap = `Already in maintenance: ${shown(others.map((other) => other.name).join(", "))}. This check does not count on those servers.`;
       const isOk = !obstacles.length;
       /** @param {Record<string, string>} values */
       const submit = async ({ lifetimeMs }) => {
-        // SetMaintenance checks nothing, and the dialog may have been open for long. A failed form reloads the obstacles.
+        // SetMaintenance never refuses, and the dialog may have been open for long. A failed form reloads the obstacles.
         const now = (await checkStop(name)).stopObstacles;
         if (now.some(({ code }) => !obstacles.some((seen) => seen.code === code)))
           throw new Error(

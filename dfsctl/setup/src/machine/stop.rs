@@ -3,6 +3,7 @@
 use cluster_health::Finding;
 use cluster_health::machines::{Machine, machines};
 use dfs_client::v1::ServerRole;
+use dfsctl_kit::expiry::Expiry;
 use serde_json::json;
 
 use super::select;
@@ -45,7 +46,7 @@ pub(super) struct MaintenanceArgs {
 }
 
 fn parse_lifetime(text: &str) -> Result<u64, String> {
-    match format::parse_duration_ms(text)? {
+    match Expiry::parse(text)?.lifetime_ms() {
         0 => Err("a maintenance lasts more than 0 seconds; --end ends one".to_owned()),
         lifetime_ms => Ok(lifetime_ms),
     }
@@ -72,11 +73,13 @@ pub(super) async fn ok_to_stop(args: OkToStopArgs, context: &Context) -> Result<
     }
     let servers: Vec<String> = stopping.into_iter().map(|server| server.name).collect();
     let findings = cluster_health::ok_to_stop(&status, &servers);
-    let problems: Vec<_> = findings
-        .iter()
-        .map(|one| json!({ "code": one.code, "message": one.message, "remedy": one.remedy }))
-        .collect();
+    let setup = cluster_health::Setup::of(&status);
+    let problems: Vec<_> =
+        findings.iter().map(|one| admin_json::Finding::from(&one.clone().worded_for(&setup))).collect();
     let (ok, names) = (findings.is_empty(), servers.join(", "));
+    if let Some(unchecked) = cluster_health::ok_to_stop::unchecked(&status).filter(|_| ok) {
+        context.output.warning(unchecked);
+    }
     context.output.result(&json!({ "ok": ok, "servers": servers, "problems": problems }), || {
         if ok { format!("ok to stop {names}") } else { reasons(&findings) }
     })?;
@@ -98,6 +101,11 @@ pub(super) async fn maintenance(args: MaintenanceArgs, context: &Context) -> Res
     if !args.end && !args.force && !findings.is_empty() {
         let hint = format!("{}\n--force begins the maintenance anyway", reasons(&findings));
         return Err(conflict(format!("it is not ok to stop {name}")).with_hint(hint));
+    }
+    for finding in findings.iter().filter(|_| args.force) {
+        context
+            .output
+            .warning(format!("it is not ok to stop {name}: {}", format::printable(&finding.message)));
     }
     let nodes: Vec<String> = machine.with_role(ServerRole::Chunk).map(|server| server.name.clone()).collect();
     let mut until = None;

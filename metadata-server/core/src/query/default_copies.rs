@@ -22,6 +22,20 @@ pub fn copies_rise_has_step(kv: &dyn KvRead) -> Result<bool, DfsError> {
     Ok(!rise.uploads_done || are_copies_made(kv, default_copies)?)
 }
 
+/// Among the buckets for which so many nodes are enough; 0 if there is none. It reads all of them, because any may be the one.
+pub fn highest_min_ack(kv: &dyn KvRead, nodes: usize) -> Result<u32, DfsError> {
+    let (mut highest, mut after) = (0, None);
+    loop {
+        let mut page = rows::scan_each::<Buckets>(kv, &(), after.as_ref(), MAX_LIST_ROWS_EXAMINED as usize)?;
+        let needs = page.iter().filter_map(|(_, row)| Some(row.as_ref().ok()?.policy?.min_ack));
+        highest = needs.filter(|min_ack| *min_ack as usize <= nodes).fold(highest, u32::max);
+        if page.len() < MAX_LIST_ROWS_EXAMINED as usize {
+            return Ok(highest);
+        }
+        after = page.pop().map(|(key, _)| key);
+    }
+}
+
 /// Name and `min_ack` of the buckets for which so many nodes are too few. It examines as many rows as one listing does.
 pub fn unwritable_buckets(kv: &dyn KvRead, nodes: usize) -> Result<Vec<(String, u32)>, DfsError> {
     if nodes >= MAX_TARGET as usize {

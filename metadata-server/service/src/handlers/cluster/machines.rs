@@ -24,7 +24,7 @@ impl Session {
             let servers: Vec<String> = machine.servers.iter().map(|server| server.name.clone()).collect();
             stop_obstacles = cluster_health::ok_to_stop(&status, &servers)
                 .into_iter()
-                .map(v1::HealthFinding::from)
+                .map(|finding| finding.worded_for(&cluster_health::Setup::of(&status)))
                 .collect();
         }
         let nodes = status.nodes.iter().map(|node| (node.node_id.as_str(), node)).collect();

@@ -103,13 +103,15 @@ impl Operations {
         }
         let (leads, cluster, counters) = (lead.leading, cluster_row(kv)?, query::counters(kv)?);
         let (mut nodes, mut disks) = (Vec::new(), ReadableDisks::new());
+        let now = self.moment(kv)?;
         for found in query::nodes_in_cluster(kv)? {
             let at = self.replicas().node_at(found.row.clone())?;
             let row = &at.row;
             // A follower hears no heartbeats, but the leader writes into the state which nodes are silent.
             let is_alive =
                 if leads { at.alive } else { matches!(row.state(), NodeState::Up | NodeState::Draining) };
-            let (free, disk_state) = match self.parts.registry.life(&at.node).filter(|_| leads) {
+            let life = self.parts.registry.life(&at.node).filter(|_| leads);
+            let (free, disk_state) = match &life {
                 Some(life) => (life.free, life.disk_state),
                 None => {
                     let free = row.capacity.saturating_sub(found.incarnation.bytes);
@@ -123,6 +125,7 @@ impl Operations {
                 let (device, machine) = (row.node_id.clone(), domain.clone());
                 disks.insert(row.incarnation_number, DiskLabels { device, machine, domain, zone });
             }
+            let maintenance = row.maintenance_until.filter(|_| query::is_in_maintenance(row, now));
             nodes.push(v1::NodeInfo {
                 node_id: row.node_id.clone(),
                 address: row.address.clone(),
@@ -136,6 +139,8 @@ impl Operations {
                 free: is_current.then_some(free),
                 disk_state: if is_current { disk_state } else { DiskState::Unspecified }.into(),
                 distrusted: row.distrusted,
+                write_stalled_ms: life.filter(|_| is_alive).map_or(0, |life| life.write_stalled_ms),
+                maintenance_until_unix_ms: maintenance.map_or(0, |end| end.unix_ms),
                 ..Default::default()
             });
         }
@@ -149,6 +154,7 @@ impl Operations {
             copies_rising_to: query::copies_rising_to(&cluster),
             cluster_id: cluster.cluster_id,
             feature_level: cluster.feature_level,
+            highest_min_ack: Some(query::highest_min_ack(kv, nodes.len())?),
             nodes,
             chunks: counters.chunks,
             coded_chunks: counters.stripes,

@@ -3,7 +3,6 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::DfsError;
-use metadata_core::query;
 
 use crate::pipeline::session::Session;
 
@@ -14,13 +13,18 @@ impl Session {
     ) -> Result<v1::CommitPosition, DfsError> {
         let v1::SetMaintenanceRequest { mutation, node_ids, lifetime_ms, .. } = request;
         let kind = Kind::SetMaintenance(v1::SetMaintenance { node_ids, lifetime_ms });
-        Ok(v1::CommitPosition { position: self.propose(&mutation, kind).await?.position })
-    }
-
-    /// By the wall clock; 0 if the node is not in maintenance now.
-    pub(super) fn end_of_maintenance(&self, node: &v1::NodeRow) -> Result<u64, DfsError> {
-        let Some(end) = node.maintenance_until else { return Ok(0) };
-        let now = self.operations.moment(&self.local()?)?;
-        Ok(if query::is_in_maintenance(node, now) { end.unix_ms } else { 0 })
+        let position = self.propose(&mutation, kind).await?.position;
+        // No refusal: the machine may have to go anyway, and it is no safer without a maintenance.
+        if lifetime_ms > 0
+            && let Ok(status) = self.cluster_status(v1::ClusterStatusRequest {}).await
+            && let Some(finding) = cluster_health::maintenance::unsafe_stop(&status)
+        {
+            tracing::warn!(
+                cause = finding.message,
+                remedy = finding.remedy,
+                "an unsafe maintenance has begun"
+            );
+        }
+        Ok(v1::CommitPosition { position })
     }
 }
