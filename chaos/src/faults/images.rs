@@ -3,9 +3,10 @@
 //!
 //! The scenario's thread has its own mount namespace. So nothing stays mounted when the last of its processes has ended.
 
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
@@ -116,6 +117,22 @@ impl Disk {
         }
     }
 
+    /// Makes every write hang, until the result is dropped.
+    pub fn freeze(&self) -> Result<Frozen> {
+        let program = needs::program(&["fsfreeze"], "util-linux")?;
+        let is_mounted = self.target.metadata()?.dev() != self.target.join("..").metadata()?.dev();
+        ensure!(
+            is_mounted,
+            "{} is not mounted, and the machine's own disk would freeze",
+            self.target.display()
+        );
+        let mut thaw = Command::new("sh");
+        thaw.args(["-c", r#"read -r _; exec "$0" --unfreeze "$1""#]).arg(&program).arg(&self.target);
+        let frozen = Frozen(thaw.stdin(Stdio::piped()).process_group(0).spawn()?);
+        run(Command::new(program).arg("--freeze").arg(&self.target))?;
+        Ok(frozen)
+    }
+
     /// Checks the file system and mounts it again. No process may use it meanwhile.
     pub fn repair(&self) -> Result<()> {
         run(Command::new("umount").arg(&self.target)).context("somebody still uses the disk")?;
@@ -134,6 +151,16 @@ impl Disk {
         run(Command::new("umount").arg(&self.target)).context("somebody still uses the disk")?;
         std::fs::rename(&crashed, &self.image)?;
         self.mount()
+    }
+}
+
+/// A process that thaws the disk when its input closes, so also if the scenario is killed. A frozen server cannot be ended.
+pub struct Frozen(Child);
+
+impl Drop for Frozen {
+    fn drop(&mut self) {
+        // This closes its input first.
+        let _ = self.0.wait();
     }
 }
 
