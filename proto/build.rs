@@ -21,6 +21,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "published",
         "restore",
         "restarts",
+        "rollback",
         "metadata",
         "login",
         "oidc",
@@ -54,6 +55,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .bytes(".")
         // Every `AdmitRequest` has room for a heartbeat.
         .boxed(".dfs.v1.GatewayHeartbeat.traffic")
+        .boxed(".dfs.v1.ErrorDetail.advice")
         .boxed(".dfs.v1.PutS3Key.root_password")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.

@@ -100,7 +100,7 @@ fn one_round(
 
 /// Waits until a member has written down twice what it knows about the others. The second time is certainly after this
 /// call.
-fn until_remembered(data: &Path) -> Result<()> {
+pub(super) fn until_remembered(data: &Path) -> Result<()> {
     let marks = data.join("marks");
     let changed = || -> Result<SystemTime> { Ok(std::fs::metadata(&marks)?.modified()?) };
     let mut last = changed().unwrap_or(SystemTime::UNIX_EPOCH);

@@ -181,8 +181,21 @@ impl Client {
     }
 
     pub async fn remove_member(&self, name: &str) -> Result<v1::ListMembersResponse> {
+        self.take_member_out(name, false).await
+    }
+
+    /// Admin: removes a member although it has, or may have, writes that the others lost in a rollback. Those are lost for good.
+    pub async fn give_up_member(&self, name: &str) -> Result<v1::ListMembersResponse> {
+        self.take_member_out(name, true).await
+    }
+
+    async fn take_member_out(&self, name: &str, discard_newer: bool) -> Result<v1::ListMembersResponse> {
         let was_member = self.members().await?.members.iter().any(|member| member.name == name);
-        let build = |mutation| v1::RemoveMemberRequest { mutation: Some(mutation), name: name.to_owned() };
+        let build = |mutation| v1::RemoveMemberRequest {
+            mutation: Some(mutation),
+            name: name.to_owned(),
+            discard_newer,
+        };
         match self.change(build).await {
             // Raft's membership entries carry no request id, so a retry finds the member gone. That happens when a
             // leader removes itself and steps down before it has answered.

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 
-use crate::Finding;
+use crate::{Finding, Remedy, Step};
 
 pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     let mut found = of_chunks(status);
@@ -17,9 +17,15 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     for name in &status.nodes_ahead {
         let message =
             format!("chunk server {name} has heard of a later state of the metadata than the cluster has");
-        let remedy = "if the metadata was put back from a snapshot, start all chunk servers and metadata servers: a recovery \
-                      opens when most chunk servers agree. If not, stop this one, delete the file POSITION in its data \
-                      directory, and start it";
+        let remedy = [
+            Step::manual(
+                "start all metadata servers and chunk servers, and keep their disks: a recovery opens if they show a rollback",
+            ),
+            Step::manual(format!(
+                "stop {name}, rename the file POSITION in its data directory, and start it"
+            ))
+            .only_if(crate::Condition::NoRollback),
+        ];
         found.push(Finding::problem("node_ahead", message, remedy));
     }
     if status.recovery.is_some() {
@@ -27,7 +33,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
         found.push(Finding::problem(
             "recovery_open",
             message,
-            "check the files, then `dfsctl cluster end-recovery`",
+            [Step::manual("check the files with `dfsctl cluster fsck`"), Remedy::EndRecovery.step()],
         ));
     }
     if status.feature_level_supported > status.feature_level {
@@ -35,17 +41,15 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
             "the upgrade is not finished: the feature level is {} of {}",
             status.feature_level, status.feature_level_supported
         );
-        let remedy = "`dfsctl cluster feature-level raise`; there is no way back from that";
+        let remedy = [Remedy::RaiseFeatureLevel.step()];
         found.push(Finding::problem("feature_level", message, remedy));
     }
     for pause in &status.paused_workers {
-        let node =
-            if pause.node_id.is_empty() { String::new() } else { format!(" --node {}", pause.node_id) };
-        let remedy = format!("`dfsctl cluster workers resume {}{node}`", pause.name);
+        let remedy = [resume(pause)];
         found.push(Finding::problem("worker_paused", format!("the worker {} is paused", pause.name), remedy));
     }
     if status.nodes.iter().all(|node| node.state() == v1::NodeState::Removed) {
-        let remedy = "start one, or add a disk to a machine with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)";
+        let remedy = [Remedy::AddDisk.step()];
         found.push(Finding::warning("no_nodes", "there are no chunk servers", remedy));
     }
     found
@@ -56,23 +60,46 @@ fn of_chunks(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
         status.lacking.iter().filter(|count| counts(count)).map(|count| count.chunks).sum()
     };
     let mut found = Vec::new();
-    if let lost @ 1.. = chunks(&|count| count.present == 0) {
-        let remedy = "start the chunk servers that are down; `dfsctl cluster fsck` names the files";
-        found.push(Finding::problem("chunks_unreadable", format!("{lost} chunks cannot be read"), remedy));
-    }
     let is_usable = |node: &&v1::NodeInfo| matches!(node.state(), v1::NodeState::Up | v1::NodeState::Suspect);
     let usable = status.nodes.iter().filter(is_usable).count();
     if let short @ 1.. = chunks(&|count| count.wanted as usize > usable) {
         let message =
             format!("{short} chunks want more copies than the {usable} chunk servers that are up can hold");
-        let remedy = "start or add chunk servers, or lower `dfsctl bucket set BUCKET --copies`";
+        let mut remedy = more_nodes(status);
+        // With nodes away, fewer copies would delete those of the disks that come back.
+        if usable > 0 && usable == status.nodes.len() {
+            remedy.push(Remedy::LowerCopies.on(usable.to_string()));
+        }
         found.push(Finding::problem("too_few_nodes", message, remedy));
     }
-    for obstacle in &status.coding_obstacles {
-        let message = format!("chunks are not converted: {}", obstacle.message);
-        found.push(Finding::problem("coding_blocked", message, &obstacle.remedy));
-    }
+    found.extend(status.coding_obstacles.iter().map(of_obstacle));
     found
+}
+
+fn resume(pause: &v1::WorkerPause) -> Step {
+    let v1::WorkerPause { name, node_id, .. } = pause;
+    if node_id.is_empty() {
+        return Remedy::ResumeWorker.on(name);
+    }
+    Remedy::ResumeWorker
+        .on_all([name, node_id])
+        .worded(format!("`dfsctl cluster workers resume {name} --node {node_id}`"))
+}
+
+/// Each node that is down has a finding of its own, which says what to do if it is lost.
+fn more_nodes(status: &v1::ClusterStatusResponse) -> Vec<Step> {
+    let down = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
+    let start = Remedy::StartServer.on_all(down.map(|node| &node.node_id));
+    vec![if start.targets.is_empty() { Remedy::AddDisk.step() } else { start }]
+}
+
+fn of_obstacle(obstacle: &v1::CodingObstacle) -> Finding {
+    let message = format!("chunks are not converted: {}", obstacle.message);
+    let step = match obstacle.code.as_str() {
+        "too_few_nodes" | "no_space" => Remedy::AddDisk.step().worded(&obstacle.remedy),
+        _ => Step::manual(&obstacle.remedy),
+    };
+    Finding::problem("coding_blocked", message, [step]).with_reason(&obstacle.code)
 }
 
 /// `trouble` is that of `MasterKeyInfo`.
@@ -89,7 +116,10 @@ pub(crate) fn of_workers(servers: &[v1::ServerWorkers]) -> Vec<Finding> {
         for worker in server.workers.iter().filter(|worker| worker.state == "failed") {
             let message =
                 format!("the worker {} of {} has failed: {}", worker.name, server.server, worker.last_error);
-            let remedy = "the server's log has the cause; remove it, and restart the server";
+            let remedy = [
+                Step::manual("mend the cause, which the server's log names"),
+                Remedy::RestartServer.on(&server.server),
+            ];
             found.push(Finding::problem("worker_failed", message, remedy));
         }
     }
@@ -99,6 +129,15 @@ pub(crate) fn of_workers(servers: &[v1::ServerWorkers]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fewer_copies_are_not_advised_while_a_node_is_down() {
+        let mut status = crate::machines::tests::joined(&["a", "b"]);
+        status.lacking = vec![v1::CopiesCount { present: 1, wanted: 3, chunks: 5 }];
+        assert_eq!(of_chunks(&status)[0].steps, [Remedy::AddDisk.step(), Remedy::LowerCopies.on("2")]);
+        status.nodes[1].set_state(v1::NodeState::Down);
+        assert_eq!(of_chunks(&status)[0].steps, [Remedy::StartServer.on("b-disk1")]);
+    }
 
     #[test]
     fn what_repair_can_mend_is_no_problem() {
@@ -111,6 +150,5 @@ mod tests {
         };
         assert_eq!(of(2, 3), [""; 0]);
         assert_eq!(of(2, 2), ["too_few_nodes"]);
-        assert_eq!(of(0, 3), ["chunks_unreadable"]);
     }
 }

@@ -24,6 +24,7 @@ use super::network::peers::Peers;
 use super::network::service::{Local, RaftService};
 use super::proposer::{Proposer, not_leader};
 use super::reader::Reader;
+use super::recovery::fork_writes::is_write;
 #[cfg(test)]
 use super::storage::state_store::Progress;
 use super::types::RaftMetrics;
@@ -104,6 +105,12 @@ impl Consensus {
         if self.inner.local.raft.metrics().borrow().state != ServerState::Leader {
             return Err(not_leader());
         }
+        if !self.inner.local.greeter.rollback_guard.is_clear() {
+            return Err(not_leader());
+        }
+        if is_write(&command) {
+            self.ensure_no_rollback()?;
+        }
         self.inner.local.state.permit(&command)?;
         if self.is_damaged() {
             // If the command needs what cannot be read, the state of this member would stand still there.
@@ -180,9 +187,11 @@ impl Consensus {
         }
     }
 
-    /// Whether a follower may serve reads from its state: it is not damaged, and no other member disputes its hash.
+    /// Whether a follower may serve reads from its state: it is not damaged, and no other member disputes its hash or history.
     pub fn state_is_sound(&self) -> bool {
-        !self.is_damaged() && self.inner.local.hash_status.ensure_undisputed().is_ok()
+        !self.is_damaged()
+            && self.inner.local.hash_status.ensure_undisputed().is_ok()
+            && self.forked().is_empty()
     }
 
     /// The leader this server knows of.
@@ -208,14 +217,31 @@ impl Consensus {
         elections::leader_is_well(&self.metrics(), &local.heard, local.election_min)
     }
 
-    /// Whether this member leads, or has applied what the leader had committed a few seconds ago. To be polled.
+    /// Whether a write of this member has waited for its disk for seconds.
+    pub fn is_stalled(&self) -> bool {
+        self.inner.local.space.is_stalled()
+    }
+
+    /// # Errors
+    /// `unavailable` if the disk hangs and no leader is known. Raft cannot follow a new leader without writing its vote, so waiting
+    /// here is in vain, and a member that led still believes that it does.
+    pub fn ensure_not_hung(&self) -> Result<(), DfsError> {
+        if !self.is_stalled() || self.leader_is_well() {
+            return Ok(());
+        }
+        let why = format!("the disk of metadata server {} hangs: ask another server", self.inner.local.name);
+        Err(DfsError::new(ErrorCode::Unavailable, why))
+    }
+
+    /// Whether this member leads, or has applied what the leader had committed a few seconds ago, and is not stalled. To be
+    /// polled.
     pub fn is_caught_up(&self) -> bool {
         let (local, now) = (&self.inner.local, Instant::now());
         if self.inner.leadership.borrow().leading && self.leader_is_well() {
             local.catch_up.leads(now);
         }
         let applied = local.state.progress().borrow().applied;
-        local.catch_up.is_caught_up(applied, now)
+        local.catch_up.is_caught_up(applied, now) && !self.is_stalled()
     }
 
     /// Returns as soon as this server knows that the member does not lead any more.

@@ -35,11 +35,18 @@ impl Consensus {
         feature_level: u32,
         deadline: Instant,
     ) -> Result<(), DfsError> {
+        // A blank server would take the place of a disk that may only be unmounted.
+        let is_blank = |status: &MemberStatus| status.member.name == name && status.waits_to_be_added;
+        if self.ensure_no_rollback().is_err() && self.members().await.iter().any(is_blank) {
+            self.ensure_nothing_newer(name).await?;
+        }
         self.inner.membership.add(name, address, feature_level, deadline).await
     }
 
-    /// Leader only; a leader that removes itself leads until that is committed.
+    /// Leader only; a leader that removes itself leads until that is committed. Refused for a member that may have what a
+    /// rollback took from the others.
     pub async fn remove_member(&self, name: &str, deadline: Instant) -> Result<(), DfsError> {
+        self.ensure_nothing_newer(name).await?;
         self.inner.membership.remove(name, deadline).await
     }
 
@@ -62,10 +69,10 @@ impl Consensus {
         lost_majority::recover(&self.inner.local, lost, first, unix_ms).await
     }
 
-    /// The same for the only member, whose state went back in time. The new log begins far above the index `reached`.
+    /// The same after a rollback, for the only member or the heir. The new log begins far above the index `reached`.
     ///
     /// # Errors
-    /// `failed_precondition` if there are other members.
+    /// `failed_precondition` if this member is neither.
     pub async fn recover_from_rollback(
         &self,
         reached: u64,

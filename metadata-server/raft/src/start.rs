@@ -21,13 +21,14 @@ use super::members::disk_rooms::DiskRooms;
 use super::members::divergence::{self, HashStatus};
 use super::members::elections::{self, Heard};
 use super::members::erase::{self, OwnKeys};
+use super::members::evidence::Evidence;
 use super::members::former;
 use super::members::hand_off::{Leaving, Order};
 use super::members::left_out::LeftOut;
 use super::members::membership::Membership;
 use super::members::older_cluster::OlderCluster;
 use super::members::rebuild::awaits_rebuild;
-use super::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard};
+use super::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard, gave_up_after_rollback};
 use super::members::rounds;
 use super::members::stuck::{self, Irreplaceable};
 use super::members::wall_clocks::WallClocks;
@@ -139,6 +140,8 @@ fn greeter(
             log: log.clone(),
             progress: state.progress(),
             lost: lost.clone(),
+            evidence: Evidence::open(&settings.data_dir, identity.raft_id),
+            was_rolled_back: gave_up_after_rollback(&settings.data_dir),
         },
         space: Arc::clone(&settings.space),
         feature_level: state.machine().feature_level(),
@@ -189,6 +192,7 @@ impl Consensus {
             stores: Stores { log: opened.log.clone(), state: Arc::clone(&opened.state) },
         };
         let (opened, raft) = open_and_replay(&settings, machine, network).await?;
+        peers.lineage.get_or_init(|| opened.state.lineage.clone());
         let raft_id = opened.identity.raft_id;
         if let Some(why) = found_damage(&settings.data_dir, raft_id) {
             opened.options.damage.found(&why);
@@ -282,6 +286,7 @@ impl Consensus {
             leaving,
             promises: LeasePromises::default(),
             membership: Arc::clone(&membership),
+            suspicion: Default::default(),
         });
         let closed = tokio::sync::Mutex::new(closed);
         let inner = Inner {

@@ -6,9 +6,10 @@ use dfs_types::{DfsError, ErrorCode, NodeId, Position};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
+use crate::ReplicaManager;
 use crate::node_registry::heartbeats::Verdict;
 use crate::node_registry::nodes_ahead::LogMark;
-use crate::{Membership, ReplicaManager};
+use crate::workers::STRAY_SHARDS_WORKER;
 
 /// Nodes that an error names.
 const MAX_NAMED: usize = 16;
@@ -22,14 +23,13 @@ impl ReplicaManager {
         request: &v1::RegisterNodeRequest,
         confirmed: Position,
     ) {
-        let Membership { term, is_only_member } = self.log.membership();
-        let now = LogMark { term, index: confirmed.log_index() };
+        let now = LogMark { term: self.log.term(), index: confirmed.log_index() };
         let seen = match request.founding_id.is_empty() {
             true => LogMark::default(),
             false => LogMark { term: request.seen_term, index: Position(request.seen_position).log_index() },
         };
         let is_known = self.ahead.contains(node);
-        if self.ahead.registers(node, seen, now, is_only_member) && !is_known {
+        if self.ahead.registers(node, seen, now) && !is_known {
             tracing::warn!(%node, ?seen, ?now, "the node has heard of a later state of the metadata than this one");
         }
     }
@@ -65,6 +65,10 @@ impl ReplicaManager {
                 Verdict::Down => progress.down.push(at.row.node_id),
                 Verdict::Up | Verdict::Suspect => progress.counting.push(at.row.node_id),
             }
+        }
+        let is_paused = query::paused_workers(kv)?.iter().any(|pause| pause.name == STRAY_SHARDS_WORKER);
+        if progress.counting.is_empty() && !is_paused {
+            progress.counting.extend(self.strays.awaited_nodes().iter().map(NodeId::to_string));
         }
         Ok(progress)
     }

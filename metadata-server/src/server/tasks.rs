@@ -74,8 +74,14 @@ pub(super) async fn watch_readiness(
         operations.note_own_certificate();
         let is_caught_up = operations.parts.consensus.is_caught_up();
         let mut pause = WHILE_NOT_READY;
+        let apart = operations.parts.consensus.ensure_not_apart().err();
+        let there_is_a_cluster =
+            apart.as_ref().map_or(there_is_a_cluster, |apart| Err(apart.message.as_str()));
         match (there_is_a_cluster, operations.parts.consensus.leader_is_well()) {
-            (Err(why), _) => health.not_ready(CLUSTER, why),
+            (Err(why), _) => health.not_ready(CLUSTER, why.to_owned()),
+            _ if operations.parts.consensus.is_stalled() => {
+                health.not_ready(CLUSTER, "writes to its disk hang");
+            }
             (Ok(true), true) if is_caught_up => {
                 health.ready(CLUSTER);
                 pause = WHILE_READY;
@@ -89,8 +95,10 @@ pub(super) async fn watch_readiness(
                 None => health.not_ready(CLUSTER, "no leader"),
             },
             (Ok(false), _) => match operations.parts.consensus.awaited_command() {
-                Some(command) => health.not_ready(CLUSTER, format!("waits for `{command}`")),
-                None => health.not_ready(CLUSTER, "waiting for a cluster"),
+                Some(command) => {
+                    health.not_ready_because(CLUSTER, "member_waits", format!("waits for `{command}`"))
+                }
+                None => health.not_ready_because(CLUSTER, "no_cluster_yet", "waiting for a cluster"),
             },
         }
         tokio::select! {

@@ -199,7 +199,8 @@ async fn roles_and_tenants() {
         assert_eq!(code(list.map(|_| ())), ErrorCode::PermissionDenied);
         let remove = v1::RemoveNodeRequest { mutation: mutation(), node_id: "n1".into() };
         assert_eq!(code(client.remove_node(remove).await), ErrorCode::PermissionDenied);
-        let remove = v1::RemoveMemberRequest { mutation: mutation(), name: "m1".into() };
+        let remove =
+            v1::RemoveMemberRequest { mutation: mutation(), name: "m1".into(), discard_newer: false };
         assert_eq!(code(client.remove_member(remove).await), ErrorCode::PermissionDenied);
         client.list_nodes(v1::ListNodesRequest {}).await.unwrap();
     }

@@ -108,7 +108,7 @@ async fn a_member_with_an_empty_disk_says_what_it_waits_for() {
 async fn a_member_that_was_taken_out_says_how_it_comes_back() {
     let mut cluster = TestCluster::start(3).await;
     let disk = cluster.servers.pop().unwrap().stop_for_now().await;
-    let remove = v1::RemoveMemberRequest { mutation: mutation(), name: "m3".into() };
+    let remove = v1::RemoveMemberRequest { mutation: mutation(), name: "m3".into(), discard_newer: false };
     cluster.servers[0].admin().remove_member(remove).await.unwrap();
     let back = cluster.start_again("m3", disk).await;
     eventually("/ready names the command", || async {
@@ -164,7 +164,7 @@ async fn a_second_cluster_takes_no_data_when_the_first_one_calls() {
     let m2 = cluster.servers.pop().unwrap();
     let m1 = cluster.servers.pop().unwrap();
     bucket(&mut m1.admin(), "photos").await;
-    let remove = v1::RemoveMemberRequest { mutation: mutation(), name: "m2".into() };
+    let remove = v1::RemoveMemberRequest { mutation: mutation(), name: "m2".into(), discard_newer: false };
     m1.admin().remove_member(remove).await.unwrap();
     m2.stop().await;
     let disk = m1.stop_for_now().await;

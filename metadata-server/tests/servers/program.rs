@@ -237,13 +237,13 @@ async fn a_server_that_gives_its_data_up_starts_again_by_itself() {
     let channel = Dialer::new(tls).channel(address, Expect::any(Role::MetadataServer)).unwrap();
     let mut client = RaftClient::new(channel);
     let m1 = client.hello(v1::HelloRequest::default()).await.unwrap().into_inner();
-    // `AskVote` in metadata-raft/src/network/client.rs: what m1 had, on whose order the caller asks, and the request.
-    // A vote is term, raft id and whether it is committed. There are no log ids.
-    let (vote, none) = ((99u64, 9u64, false), None::<()>);
-    let payload = postcard::to_extend(&(Some((Some(vote), none)), none, (vote, none)), vec![1]).unwrap();
+    // `Append` in metadata-server/raft/src/network/append.rs: the log id that m1 has acknowledged, and a request without entries.
+    // A vote is term, raft id and whether it is committed.
+    let (acknowledged, vote, none) = ((99u64, 9u64, 1000u64), (99u64, 9u64, true), None::<()>);
+    let payload = postcard::to_extend(&(Some(acknowledged), (vote, none, 0u8, none)), vec![1]).unwrap();
     let target_raft_id = m1.raft_id.to_be_bytes().to_vec().into();
     let ask = v1::RaftMessage { target_raft_id, payload: payload.into(), ..Default::default() };
-    assert_eq!(client.vote(ask).await.unwrap_err().code(), tonic::Code::DataLoss);
+    assert_eq!(client.append_entries(ask).await.unwrap_err().code(), tonic::Code::DataLoss);
     wait_for_line(&log, "starting again on replaced files");
     wait_for_line(&log, "it waits for `dfsctl cluster members add m1 ");
     server.signal(Signal::TERM);

@@ -27,6 +27,16 @@ pub(super) fn with_hint(error: DfsError) -> CliError {
     })
 }
 
+/// None if the leader will refuse: `name` is no member, or the last one.
+pub(super) fn removal_plan(members: &[v1::Member], name: &str) -> Option<String> {
+    let address = &members.iter().find(|member| member.name == name)?.address;
+    let left = members.iter().filter(|member| member.voter && member.name != name);
+    let left: Vec<&str> = left.map(|member| member.name.as_str()).collect();
+    (!left.is_empty()).then(|| {
+        format!("This takes {name} at {address} out of the metadata service, and leaves {}.", left.join(", "))
+    })
+}
+
 pub fn interrupted(name: &str) -> String {
     format!(
         "interrupted; {name} still receives the state and does not vote yet. Give the same command again to make it a voter"

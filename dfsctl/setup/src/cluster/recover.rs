@@ -1,10 +1,14 @@
-//! `dfsctl cluster recover` and `end-recovery`: make a working cluster out of the metadata servers that are left.
+//! `dfsctl cluster recover`: make a working cluster out of the metadata servers that are left.
 
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use dfs_client::{Client, DfsError, ErrorCode, v1};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::json;
 
+use super::dropped_writes;
 use crate::{CliError, Context, Exit, format, table};
 
 /// The server starts again on its new files, and is elected by itself.
@@ -15,24 +19,20 @@ const LOOK: Duration = Duration::from_millis(500);
 ///
 /// Without --lost it only looks, and says which server would go on and what may be missing. It refuses while a
 /// majority answers. If one of the others can be started again, do that instead: then nothing is missing.
+///
+/// If most servers were put back from snapshots, name those as lost: the one with the newer metadata goes on. The
+/// command lists the writes that they have taken since, which are dropped.
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  dfsctl cluster recover                   (what is left, and what to do)\n  dfsctl cluster recover --lost m2,m3      (m2 and m3 will never come back)\n  dfsctl cluster members add m2 m2.example:8080    (then: a new server, or a wiped one)"
 )]
 pub(crate) struct RecoverArgs {
-    /// The metadata servers that will never come back
+    /// The metadata servers that will never come back, or that went back in time
     #[arg(long, value_name = "NAMES", value_delimiter = ',')]
     lost: Vec<String>,
+    #[command(flatten)]
+    countdown: Countdown,
 }
-
-/// After a recovery: allow the cluster again to delete chunks that no file uses
-///
-/// Until then chunk servers keep everything, because a newer backup or the disk of a lost metadata server may
-/// still turn up. `dfsctl cluster status` says how much that is. The command first waits until the chunks of all
-/// chunk servers that are up are counted, and names those that are down.
-#[derive(clap::Args, Debug)]
-#[command(after_help = "Example: dfsctl cluster end-recovery")]
-pub(crate) struct EndRecoveryArgs {}
 
 /// A metadata server that answered, with its address.
 struct Left {
@@ -49,26 +49,47 @@ impl Left {
     fn silent(&self) -> Vec<String> {
         self.says.members.iter().filter(|member| !member.answers).map(|member| member.name.clone()).collect()
     }
+
+    fn forked(&self) -> Vec<String> {
+        self.says.forks.iter().map(|fork| fork.member.clone()).collect()
+    }
+
+    /// Whom a recovery from this server must name.
+    fn lost(&self) -> Vec<String> {
+        let all: BTreeSet<String> = self.silent().into_iter().chain(self.forked()).collect();
+        all.into_iter().collect()
+    }
 }
 
-pub async fn run(args: RecoverArgs, context: &Context) -> Result<(), CliError> {
+pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliError> {
+    args.lost = args.lost.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
     let client = context.client().await?;
-    let best = most_advanced(&client).await?;
+    let best = most_advanced(&client, &args.lost).await?;
     if best.says.majority {
         let message = "a majority of the metadata servers answers: there is nothing to recover";
-        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(
-            "`dfsctl cluster status` shows them; `dfsctl cluster members add NAME` brings one back",
-        ));
+        let hint = match best.says.forks.is_empty() {
+            true => "`dfsctl cluster status` shows them; `dfsctl cluster members add NAME` brings one back",
+            false => "they went back in time, and `dfsctl cluster check` shows the way out",
+        };
+        return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(hint));
     }
     if args.lost.is_empty() {
         return Err(look_only(&best, context)?);
     }
+    let plan = format!(
+        "{} goes on alone, and the metadata of {} is given up. {}",
+        best.says.name,
+        args.lost.join(", "),
+        may_be_missing(&best)
+    );
+    args.countdown.announce(context, &plan).await?;
     let recovered = client.recover(&best.address, &args.lost).await?;
     let status = until_it_leads(&client, &best.says.name, recovered.position).await?;
     let value = json!({
         "recovered": true,
         "member": best.says.name,
         "lost": args.lost,
+        "dropped": dropped_writes::json(&best.says.forks),
         "last_change": format::time(best.says.last_change_unix_ms),
         "files": status.files,
         "position": recovered.position,
@@ -77,7 +98,7 @@ pub async fn run(args: RecoverArgs, context: &Context) -> Result<(), CliError> {
 }
 
 /// Of the servers that answer, the one with the newest log.
-async fn most_advanced(client: &Client) -> Result<Left, CliError> {
+async fn most_advanced(client: &Client, lost: &[String]) -> Result<Left, CliError> {
     let (mut left, mut failed) = (Vec::new(), None);
     for (address, says) in client.surveys().await {
         match says {
@@ -85,8 +106,18 @@ async fn most_advanced(client: &Client) -> Result<Left, CliError> {
             Err(error) => failed = Some(error.context(address)),
         }
     }
-    // If one says that a majority answers it, that is so, even if we do not reach the others.
-    match (left.into_iter().max_by_key(|left| (left.says.majority, left.last())), failed) {
+    let unreached = |fork: &&v1::Fork| {
+        !lost.contains(&fork.member) && left.iter().all(|one| one.says.name != fork.member)
+    };
+    if let Some(fork) =
+        left.iter().filter(|one| one.says.majority).flat_map(|one| &one.says.forks).find(unreached)
+    {
+        let why = failed.map(|error| format!(" ({})", error.message)).unwrap_or_default();
+        let message = format!("{} has newer metadata than the leader, and was not reached{why}", fork.member);
+        return Err(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }
+            .with_hint("start it, and name its address with --metadata"));
+    }
+    match (choose(left, lost), failed) {
         (Some(best), _) if !best.says.members.is_empty() => Ok(best),
         (_, Some(error)) => Err(CliError::from(error).with_hint(
             "no metadata server with data answers: start one that still has its data directory, or restore a backup",
@@ -96,12 +127,28 @@ async fn most_advanced(client: &Client) -> Result<Left, CliError> {
     }
 }
 
+fn choose(mut left: Vec<Left>, lost: &[String]) -> Option<Left> {
+    // After a fork, a majority has gone back in time. If neither side has one, that which drops less is proposed.
+    let sides = left.iter().filter(|one| !one.says.forks.is_empty() && !lost.contains(&one.says.name));
+    let dropped =
+        |one: &Left| one.says.forks.iter().flat_map(|fork| &fork.writes).map(|writes| writes.count).max();
+    let side = sides.min_by_key(|one| (one.says.majority, dropped(one), Reverse(one.says.applied_index)));
+    if let Some(other_side) = side.map(Left::forked) {
+        left.retain(|one| !other_side.contains(&one.says.name));
+    }
+    // A later term counts for nothing in a log that ends before what another server has applied.
+    let applied = left.iter().map(|one| one.says.applied_index).max()?;
+    // If one says that a majority answers it, that is so, even if we do not reach the others.
+    left.into_iter().max_by_key(|one| (one.says.majority, one.says.last_log_index >= applied, one.last()))
+}
+
 fn look_only(best: &Left, context: &Context) -> Result<CliError, CliError> {
     let (name, silent) = (&best.says.name, best.silent());
     let value = json!({
         "recovered": false,
         "member": name,
-        "lost": silent,
+        "lost": best.lost(),
+        "dropped": dropped_writes::json(&best.says.forks),
         "last_change": format::time(best.says.last_change_unix_ms),
         "files": null,
         "position": null,
@@ -118,6 +165,26 @@ fn look_only(best: &Left, context: &Context) -> Result<CliError, CliError> {
         let header = ["MEMBER", "ANSWERS", "LAST ENTRY", "ADDRESS"];
         format!("{}\n\n{}", table::table(header, &["ADDRESS"], rows), may_be_missing(best))
     })?;
+    let forked = best.forked();
+    if !forked.is_empty() {
+        let unknown: Vec<String> = silent.into_iter().filter(|name| !forked.contains(name)).collect();
+        let first = if unknown.is_empty() {
+            String::new()
+        } else {
+            format!("start {} if you can, and ask again; otherwise, ", unknown.join(", "))
+        };
+        let message = format!("{name} has metadata that is missing on {}", forked.join(", "));
+        return Ok(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }.with_hint(format!(
+            "`dfsctl cluster check` compares the two sides while the other one runs\n{first}to go on from {name} and drop the above: dfsctl cluster recover --lost {}",
+            best.lost().join(",")
+        )));
+    }
+    if silent.is_empty() {
+        let message = "all members answer, but most went back in time and do not vote";
+        return Ok(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }.with_hint(format!(
+            "{name} opens a recovery by itself within seconds. If not, stop the others and ask again"
+        )));
+    }
     let message = format!("{} of {} members do not answer", silent.len(), best.says.members.len());
     Ok(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }.with_hint(format!(
         "start them if you can; if all of them are lost for good: dfsctl cluster recover --lost {}",
@@ -126,6 +193,14 @@ fn look_only(best: &Left, context: &Context) -> Result<CliError, CliError> {
 }
 
 fn may_be_missing(best: &Left) -> String {
+    if !best.says.forks.is_empty() {
+        let time = format::time(best.says.last_change_unix_ms);
+        return format!(
+            "The last change on {} is of {time}.\n{}",
+            best.says.name,
+            dropped_writes::text(&best.says.forks)
+        );
+    }
     format!(
         "{} has the newest data of those that answer. Its last change is of {}: files that were written, changed or \
          deleted after that may be missing, old or back.",
@@ -176,105 +251,20 @@ fn done(best: &Left, files: u64) -> String {
     let again: Vec<_> = others
         .map(|member| format!("  dfsctl cluster members add {} {}", member.name, member.address))
         .collect();
+    let first = match best.says.forks.is_empty() {
+        true => " In the place of lost\nones, first start new servers with empty data directories".to_owned(),
+        false => format!(
+            "\nStart {} first if they are stopped. They move their data to damaged/ by themselves",
+            best.lost().join(", ")
+        ),
+    };
     format!(
         "{name} is a working cluster by itself, with {files} files. {}\n\n\
-         It is the only copy of the metadata now. Add all others again, also those that still run. In the place of lost\n\
-         ones, first start new servers with empty data directories:\n{}\n\n\
+         It is the only copy of the metadata now. Add all others again, also those that still run.{first}:\n{}\n\n\
          Then `dfsctl cluster fsck` lists files whose content is incomplete. Chunk servers delete nothing until you say\n\
          `dfsctl cluster end-recovery`: do so when no disk of a lost server and no newer backup will turn up any more.",
         may_be_missing(best),
         again.join("\n"),
-    )
-}
-
-pub async fn end(_: EndRecoveryArgs, context: &Context) -> Result<(), CliError> {
-    let client = context.client().await?;
-    let Some((open, down)) = until_counted(&client, context).await? else {
-        let value = json!({ "ended": false, "kept_copies": 0, "kept_bytes": 0, "nodes_not_counted": [] });
-        return context.output.result(&value, || "no recovery is open".to_owned());
-    };
-    context.set_interrupt_message(
-        "interrupted; `dfsctl cluster status` says whether the recovery is still open",
-    );
-    client.end_recovery(open.position).await?;
-    if !down.is_empty() {
-        context.output.warning(format!(
-            "not counted, because down: {}. When such a node is back, it keeps what files need and loses the rest; \
-             `dfsctl cluster check` then says whether it lacks chunks",
-            down.join(", ")
-        ));
-    }
-    let value = json!({
-        "ended": true,
-        "kept_copies": open.kept_copies,
-        "kept_bytes": open.kept_bytes,
-        "nodes_not_counted": down,
-    });
-    context.output.result(&value, || {
-        let next = match down.is_empty() {
-            true => "",
-            false => {
-                "\n\nIf the nodes that are down are lost for good, next:\n\n  dfsctl machine remove --absent"
-            }
-        };
-        format!(
-            "the recovery is over: the cluster deletes again what no file refers to ({} on {} nodes){next}",
-            format::size(open.kept_bytes),
-            open.nodes_counted,
-        )
-    })
-}
-
-/// The open recovery as soon as it can end, and the nodes that are down and not counted. None: none is open.
-async fn until_counted(
-    client: &Client,
-    context: &Context,
-) -> Result<Option<(v1::OpenRecovery, Vec<String>)>, CliError> {
-    context.set_interrupt_message("interrupted; the recovery stays open");
-    let (mut position, mut told) = (None, Vec::new());
-    loop {
-        let status = client.status().await?;
-        let Some(open) = status.recovery else { return Ok(None) };
-        if *position.get_or_insert(open.position) != open.position {
-            let message = "another recovery has begun meanwhile, and stays open";
-            return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
-                .with_hint("look at it with `dfsctl cluster status`"));
-        }
-        let progress = status.recovery_progress.unwrap_or_else(|| estimated_progress(&open, &status.nodes));
-        if !progress.listening && progress.counting.is_empty() {
-            return Ok(Some((open, progress.down)));
-        }
-        if !progress.counting.is_empty() && progress.counting != told {
-            context.output.note(format!(
-                "waiting until the chunks of {} are counted; a chunk server that is stopped is left out",
-                progress.counting.join(", ")
-            ));
-            told = progress.counting;
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// A leader before release 0.10 says only how many nodes are counted.
-fn estimated_progress(open: &v1::OpenRecovery, nodes: &[v1::NodeInfo]) -> v1::RecoveryProgress {
-    let names = |is_down: bool| -> Vec<String> {
-        let chosen = nodes.iter().filter(|node| (node.state() == v1::NodeState::Down) == is_down);
-        chosen.map(|node| node.node_id.clone()).collect()
-    };
-    let counting = Some(names(false)).filter(|up| up.len() > open.nodes_counted as usize).unwrap_or_default();
-    v1::RecoveryProgress { listening: false, counting, down: names(true) }
-}
-
-/// What `cluster status` says of an open recovery.
-pub(super) fn described(open: &v1::OpenRecovery, nodes: usize) -> String {
-    let of = if open.from_backup { "a backup" } else { "the older state of a metadata server" };
-    format!(
-        "{} out of {of}; chunk servers keep {} copies ({}) that no file refers to, counted on {} of {nodes} nodes: \
-         `dfsctl cluster end-recovery` lets them go",
-        format::time(open.unix_ms),
-        open.kept_copies,
-        format::size(open.kept_bytes),
-        open.nodes_counted,
     )
 }
 

@@ -16,7 +16,7 @@ use dfs_types::{DfsError, ErrorCode};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 
-use super::elections::is_majority;
+use super::elections::{answering, is_majority};
 use super::rebuild::note_divergence;
 use crate::consensus::Consensus;
 use crate::kv::{Damage, StateView};
@@ -170,7 +170,7 @@ pub async fn watch(raft: Raft, greeter: Greeter, state: Arc<StateStore>, status:
         }
         status.note(verdict);
         match verdict {
-            Verdict::Outvoted => {
+            Verdict::Outvoted if shares_history(&raft, &greeter).await => {
                 let why = format!("a majority has another state hash after entry {index}");
                 note_divergence(&damage, &greeter.keys.data_dir, &why);
             }
@@ -184,6 +184,12 @@ pub async fn watch(raft: Raft, greeter: Greeter, state: Arc<StateStore>, status:
         }
         before = verdict;
     }
+}
+
+/// After a fork the hashes differ too, and the minority is not damaged.
+async fn shares_history(raft: &Raft, greeter: &Greeter) -> bool {
+    let metrics = raft.metrics().borrow().clone();
+    is_majority(&metrics, &answering(&metrics, greeter, |_| true).await)
 }
 
 impl Consensus {

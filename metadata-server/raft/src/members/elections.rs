@@ -7,6 +7,7 @@
 //! that, so a new leader is found as fast as without this. Safety does not depend on it.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use openraft::ServerState;
 use tokio::time::{Instant, sleep};
 
 use super::hand_off::Leaving;
+use super::rollback_guard::Extent;
 use crate::handle::millis_since_quorum;
 use crate::network::hello::Greeter;
 use crate::types::{Raft, RaftMetrics};
@@ -80,9 +82,15 @@ pub async fn gate(
 }
 
 async fn majority_agrees(metrics: &RaftMetrics, greeter: &Greeter) -> bool {
-    let mut agree = answering(metrics, greeter, |answer| answer.leader.is_empty()).await;
+    let applied = AtomicU64::new(0);
+    let agrees = |answer: &v1::HelloResponse| {
+        applied.fetch_max(Extent::of(answer).applied, Ordering::Relaxed);
+        answer.leader.is_empty()
+    };
+    let mut agree = answering(metrics, greeter, agrees).await;
     agree.push(metrics.id);
-    is_majority(metrics, &agree)
+    // A log that lacks a committed entry wins only with votes of members that went back in time, and then it would fork.
+    is_majority(metrics, &agree) && applied.into_inner() <= metrics.last_log_index.unwrap_or(0)
 }
 
 /// The other voters that answer Hello, under the raft id they are known by, in a way that counts.

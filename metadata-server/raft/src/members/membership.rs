@@ -11,6 +11,7 @@ use openraft::errors::{InitializeError, RaftError};
 use openraft::{ChangeMembers, LogIdOptionExt};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::forks::fork_with;
 use crate::api::{Formation, Member, MemberStatus};
 use crate::network::hello::Greeter;
 use crate::proposer::{membership_error, not_leader};
@@ -21,8 +22,6 @@ use crate::types::{Fatal, Node, Raft, RaftMetrics};
 const ASK_AGAIN: Duration = Duration::from_millis(200);
 /// A learner this close behind may become a voter.
 const CAUGHT_UP_ENTRIES: u64 = 16;
-/// A member that did not answer so often counts as one that does not answer.
-const TRIES: u32 = 3;
 /// Time between two log lines that say what this server waits for.
 const SAY_AGAIN: Duration = Duration::from_secs(30);
 
@@ -167,8 +166,10 @@ impl Membership {
                 let own = raft_id == self.greeter.raft_id;
                 let answer = match own {
                     true => None,
-                    false => self.greeter.hello(&node.name, &node.address).await.ok(),
+                    false => self.greeter.greet(&node.name, &node.address).await.ok(),
                 };
+                let stands_apart = answer.as_ref().is_some_and(|greeting| greeting.stands_apart());
+                let answer = answer.map(|greeting| greeting.hello);
                 let waits_to_be_added = answer
                     .as_ref()
                     .is_some_and(|answer| answer.raft_id != raft_id && answer.cluster_id.is_empty());
@@ -178,12 +179,21 @@ impl Membership {
                     true => Some(own_last.unwrap_or(0)),
                     false => answered.map(|answer| answer.last_log_index),
                 };
+                let lagging = match answered {
+                    Some(answer) if voter => stands_apart || self.lags(node, answer).await,
+                    _ => false,
+                };
                 MemberStatus {
                     member: Member { name: node.name.clone(), raft_id, address: node.address.clone() },
                     voter,
                     leader,
                     reachable: last.is_some(),
                     last_log_index: last,
+                    lagging,
+                    write_stalled_ms: match own {
+                        true => self.greeter.space.stalls().stalled_ms(),
+                        false => answered.map_or(0, |answer| answer.write_stalled_ms),
+                    },
                     quarantined: self.greeter.peers.peer(raft_id).is_quarantined(),
                     disk: match own {
                         true => self.greeter.space.room(),
@@ -198,6 +208,10 @@ impl Membership {
                     version: match own {
                         true => env!("CARGO_PKG_VERSION").to_owned(),
                         false => answered.map(|answer| answer.version.clone()).unwrap_or_default(),
+                    },
+                    supervisor: match own {
+                        true => server_kit::supervisor::name().to_owned(),
+                        false => answered.map(|answer| answer.supervisor.clone()).unwrap_or_default(),
                     },
                     program_replaced: match own {
                         true => server_kit::program_file::is_replaced(),
@@ -232,44 +246,6 @@ impl Membership {
 
     fn voters(&self) -> BTreeSet<u64> {
         self.metrics().membership_config.membership().voter_ids().collect()
-    }
-
-    /// Refuses these voters unless a majority of them answers. Otherwise nothing could be committed after the change,
-    /// not even another change of the members.
-    async fn must_answer(&self, voters: &BTreeSet<u64>) -> Result<(), DfsError> {
-        let mut silent = Vec::new();
-        for _ in 0..TRIES {
-            silent = self.silent(voters).await;
-            if silent.len() * 2 < voters.len() {
-                return Ok(());
-            }
-            sleep(ASK_AGAIN).await;
-        }
-        let (names, first) = (silent.join(", "), &silent[0]);
-        Err(DfsError::new(
-            ErrorCode::FailedPrecondition,
-            format!(
-                "{names} {} not answer: after this change the members that answer would be no majority, and nothing could \
-                 be written any more. Start {first} and try again. If {first} is lost for good, take it out first: \
-                 `dfsctl cluster members remove {first}`",
-                if silent.len() == 1 { "does" } else { "do" }
-            ),
-        ))
-    }
-
-    /// The names of those among these voters that do not answer, or to which nothing may be sent.
-    async fn silent(&self, voters: &BTreeSet<u64>) -> Vec<String> {
-        let metrics = self.metrics();
-        let membership = metrics.membership_config.membership();
-        let others = voters.iter().filter(|raft_id| **raft_id != self.greeter.raft_id);
-        let asked = others.map(|raft_id| async move {
-            let Some(node) = membership.get_node(raft_id) else { return Some(format!("{raft_id:016x}")) };
-            let answer = self.greeter.hello(&node.name, &node.address).await;
-            let answers = answer.is_ok_and(|answer| answer.raft_id == *raft_id)
-                && !self.greeter.peers.peer(*raft_id).is_quarantined();
-            (!answers).then(|| node.name.clone())
-        });
-        join_all(asked).await.into_iter().flatten().collect()
     }
 
     async fn change(
@@ -362,6 +338,13 @@ impl Membership {
             if self.metrics().membership_config.membership().get_node(&answer.raft_id).is_none() {
                 self.must_fit(name, &answer)?;
             }
+            if fork_with(&self.greeter.keys.state, &answer).is_some() {
+                let why = format!(
+                    "{name} has applied entries that the leader lacks: `dfsctl cluster recover` shows them, and the way out. If \
+                     they were given up, stop {name}, move its data directory aside, and start it again"
+                );
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, why));
+            }
             answer.raft_id
         };
         let known = self.metrics().membership_config.membership().get_node(&raft_id).cloned();
@@ -383,7 +366,7 @@ impl Membership {
             if !now.contains(&raft_id) {
                 self.must_keep_its_data(raft_id, name, address).await?;
             }
-            self.must_answer(&wanted).await?;
+            self.must_have_quorum(&wanted).await?;
             self.change(wanted, "making the member a voter", deadline).await?;
         }
         let leftover: BTreeSet<u64> = self.ids_of(name).into_iter().filter(|id| *id != raft_id).collect();
@@ -456,7 +439,7 @@ impl Membership {
         if leaving.len() == voters.len() {
             return Err(DfsError::new(ErrorCode::FailedPrecondition, "the last member cannot be removed"));
         }
-        self.must_answer(&voters.difference(&leaving).copied().collect()).await?;
+        self.must_have_quorum(&voters.difference(&leaving).copied().collect()).await?;
         self.change(ChangeMembers::RemoveVoters(leaving), "removing the member", deadline).await
     }
 

@@ -5,7 +5,8 @@
 //! its vote and the committed entries of its log, and neither can become less. Each member asks the others once a
 //! second (`rounds.rs`) and writes the highest answers into the file `marks` ([`AcknowledgedByOthers`]). Every answer
 //! to a Hello and every request for a vote says what the sender remembers of the receiver. A receiver that has less
-//! than that marks its directory as lost and stops ([`RollbackGuard`]).
+//! than that never votes again ([`RollbackGuard`]). It may still have entries that no other member has, so it gives its data
+//! up only when one has shown all of them ([`is_covered`]).
 //!
 //! Two cases are not seen: the member went back to a moment after the others last asked it, or none of the members
 //! that take part in the election remembers what was lost. The file is replaced as a whole. If it is missing, old or
@@ -13,19 +14,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use dfs_proto::v1;
+use dfs_types::{DfsError, ErrorCode};
 use tokio::sync::watch;
 
+use super::evidence::Evidence;
 use crate::storage::files;
+use crate::storage::lineage::applied_index;
 use crate::storage::log_store::LogStore;
-use crate::storage::open::mark_lost;
+use crate::storage::open::{mark_lost, why_set_aside};
 use crate::storage::state_store::Progress;
-use crate::types::{LogId, Vote, decode, encode};
+use crate::types::{LogId, Vote, decode, encode, log_id};
 
 pub const FILE: &str = "marks";
 const CHECK_BYTES: usize = 32;
+/// How the reason begins for which such a member gives its data up. It is stored, so it must not change.
+const WENT_BACK: &str = "the data directory went back in time";
 
 /// What a member had, durably.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -131,6 +138,9 @@ pub struct RollbackGuard {
     pub log: LogStore,
     pub progress: watch::Receiver<Progress>,
     pub lost: watch::Sender<Option<String>>,
+    pub evidence: Evidence,
+    /// See [`gave_up_after_rollback`].
+    pub was_rolled_back: bool,
 }
 
 impl RollbackGuard {
@@ -145,23 +155,73 @@ impl RollbackGuard {
 
     /// No other member remembers more than this one has.
     pub fn is_clear(&self) -> bool {
-        self.lost.borrow().is_none()
+        self.lost.borrow().is_none() && self.evidence.went_back().is_none()
     }
 
     /// # Errors
-    /// This member has less than another one remembers. It has given up its raft id, durably, and stops.
+    /// This member has less than another one remembers.
     pub fn compare_with(&self, remembered: &Acknowledged) -> Result<(), String> {
         let bounds = self.log.bounds();
         // The whole log, not only what is known to be committed yet.
         let own = Acknowledged { vote: bounds.vote, committed: bounds.last };
         let Some(why) = own.behind(remembered) else { return Ok(()) };
-        let why = format!("another member remembers more of this one than it has: {why}");
+        Err(format!("another member remembers more of this one than it has: {why}"))
+    }
+
+    /// Gives up the raft id and its data, durably. The member stops.
+    pub fn give_up(&self, why: String) -> DfsError {
         if let Err(error) = mark_lost(&self.data_dir, &why) {
             tracing::error!(%error, "cannot mark the data directory as lost");
         }
         self.lost.send_replace(Some(why.clone()));
-        Err(why)
+        DfsError::new(ErrorCode::Unavailable, why)
     }
+
+    /// The same when another member has all that is left here.
+    pub fn give_up_after_rollback(&self, why: &str) -> DfsError {
+        self.give_up(format!("{WENT_BACK}: {why}"))
+    }
+}
+
+/// Whether the last data that this directory gave up had gone back in time, and another member had all of it.
+pub fn gave_up_after_rollback(data_dir: &Path) -> bool {
+    why_set_aside(data_dir).is_some_and(|why| why.starts_with(WENT_BACK))
+}
+
+/// How far a member has come. Only members that have not forked can be compared by it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct Extent {
+    pub last: Option<LogId>,
+    pub applied: u64,
+    pub raft_id: u64,
+}
+
+impl Extent {
+    pub fn of(hello: &v1::HelloResponse) -> Self {
+        let last = log_id(hello.last_log_term, hello.last_log_leader, hello.last_log_index);
+        let applied = hello.lineage.as_ref().map_or(0, |lineage| applied_index(&lineage.spans));
+        Self { last: (!hello.cluster_id.is_empty()).then_some(last), applied, raft_id: hello.raft_id }
+    }
+
+    /// Raft's own order of logs is not enough: a leader that went back in time has a later term, and fewer entries.
+    fn includes(&self, other: &Self) -> bool {
+        let is_same_leader = self.last.map(|id| id.leader_id) == other.last.map(|id| id.leader_id);
+        other.last.is_none_or(|last| last.index <= self.applied)
+            || (self.last >= other.last && (self.applied >= other.applied || is_same_leader))
+    }
+
+    /// Whether this member has all that `other` has. Never true in both directions.
+    pub fn outranks(&self, other: &Self) -> bool {
+        self.includes(other) && (!other.includes(self) || self > other)
+    }
+}
+
+/// Whether a member that went back in time may give its data up, because the sender of `hello` has all of it and keeps it.
+pub fn is_covered(own: &Extent, hello: &v1::HelloResponse) -> bool {
+    let other = Extent::of(hello);
+    let has_all = if hello.went_back { other.outranks(own) } else { other.includes(own) };
+    // Lineages have compared only what both have applied.
+    has_all && other.applied >= own.applied && other.last.is_some() && !hello.damaged
 }
 
 #[cfg(test)]
@@ -186,6 +246,32 @@ mod tests {
         assert_eq!(highest, had(2, 7));
         highest.raise(&had(3, 3));
         assert_eq!(highest, had(3, 3));
+    }
+
+    #[test]
+    fn data_is_given_up_only_for_a_member_that_has_all_of_it() {
+        let own = Extent { last: Some(log_id(2, 0, 20)), applied: 18, raft_id: 5 };
+        for (last_log_term, last_log_index, applied, raft_id, went_back, covers) in [
+            (2, 20, 18, 4, false, true),
+            (2, 19, 19, 4, false, false),
+            (3, 30, 10, 4, false, false),
+            (1, 30, 30, 4, false, true),
+            (2, 20, 18, 4, true, false),
+            (2, 20, 18, 6, true, true),
+        ] {
+            let spans = vec![v1::LineageSpan { last: applied, ..Default::default() }];
+            let (lineage, cluster_id) = (Some(v1::Lineage { spans, partial: false }), vec![1].into());
+            let other = v1::HelloResponse {
+                last_log_term,
+                last_log_index,
+                raft_id,
+                went_back,
+                lineage,
+                cluster_id,
+                ..Default::default()
+            };
+            assert_eq!(is_covered(&own, &other), covers, "{other:?}");
+        }
     }
 
     #[test]

@@ -81,6 +81,11 @@ async fn round(metrics: &RaftMetrics, greeter: &Greeter, rooms: &DiskRooms) -> V
     }
     greeter.clocks.learn(clocks.into_inner().unwrap_or_else(PoisonError::into_inner), others.len() + 1);
     let members: BTreeSet<u64> = metrics.membership_config.nodes().map(|(id, _)| *id).collect();
+    // Raft says who the members are a moment after it has started.
+    let has_left = |name: &str| {
+        !members.is_empty() && metrics.membership_config.nodes().all(|(_, node)| node.name != name)
+    };
+    greeter.rollback_guard.forget_forks(has_left).await;
     // When the member is closed, nobody waits for this write. But the greeter holds the log, and so the lock of the
     // directory: it does not become free before the write has ended.
     let writing = greeter.clone();

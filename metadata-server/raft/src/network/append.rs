@@ -11,6 +11,7 @@
 //! can stop itself before it votes (`service.rs`).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_proto::v1;
@@ -227,15 +228,20 @@ impl Follower {
         let (vote, prev, upto) = (request.vote, request.prev_log_id, request.last_log_id());
         // Read before the request leaves. What is acknowledged later does not contradict its response.
         let acknowledged = self.peer.acknowledged(vote);
+        let known_span = self.peer.known_span.load(Ordering::Relaxed);
+        let lineage = self.peers.lineage.get().map(|own| own.lock().message(known_span));
         let answer = lane.send(v1::RaftMessage {
             target_raft_id: self.target.to_be_bytes().to_vec().into(),
             payload: encode(&Append { acknowledged, request }).into(),
             wants_lease,
+            lineage,
             ..Default::default()
         });
         let (peer, raft_id, member) = (Arc::clone(&self.peer), self.target, self.node.name.clone());
         Box::pin(async move {
-            let answer = answer.await?;
+            let answer = answer.await;
+            peer.known_span.store(answer.as_ref().map_or(0, |answer| answer.known_span), Ordering::Relaxed);
+            let answer = answer?;
             let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
             match response {
                 AppendResponse::Success => peer.acknowledge(vote, upto),

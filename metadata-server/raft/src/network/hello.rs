@@ -15,7 +15,7 @@ use crate::api::HELLO_TIMEOUT;
 use crate::members::erase::OwnKeys;
 use crate::members::left_out::LeftOut;
 use crate::members::older_cluster::OlderCluster;
-use crate::members::rollback_guard::{Acknowledged, AcknowledgedByOthers, RollbackGuard};
+use crate::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard};
 use crate::members::wall_clocks::WallClocks;
 use crate::space::Space;
 
@@ -50,37 +50,47 @@ fn silent(name: &str, address: &str, why: &str) -> DfsError {
 }
 
 impl Greeter {
-    /// Asks a member. Remembers what that member has, and compares what it remembers of this one: if that is more than
-    /// this one has, this one gives up its data. So servers that are no members are only asked ([`Self::ask`]).
+    /// [Greets](Self::greet) a member, and fails if that takes no part beside this one. This one may give up its data on the
+    /// response, so servers that are no members are only asked ([`Self::ask`]).
     pub async fn hello(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
-        let answer = self.call(name, address).await?;
-        if let Some(acknowledged) = Acknowledged::from_bytes(&answer.mark) {
-            self.others.learn(answer.raft_id, &acknowledged);
+        let greeting = self.greet(name, address).await?;
+        match greeting.stands_apart() {
+            true => Err(silent(name, address, "it takes no part after a rollback")),
+            false => Ok(greeting.hello),
         }
-        if let Some(remembered) = Acknowledged::from_bytes(&answer.remembered) {
-            self.rollback_guard.compare_with(&remembered).map_err(|why| silent(name, address, &why))?;
-        }
-        Ok(answer)
+    }
+
+    pub async fn ask_for_writes(&self, name: &str, address: &str, after: u64) -> Option<v1::ForkWrites> {
+        self.send(name, address, false, Some(after)).await.ok()?.writes
     }
 
     /// Asks the server called `name` at `address`. Its certificate must have that name. Whatever it answers changes
     /// nothing here.
     pub async fn ask(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
-        self.send(name, address, false).await
+        self.send(name, address, false, None).await
     }
 
     /// The same for a server that is or was a member. It hears whether this one leads the cluster.
     pub async fn call(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
-        self.send(name, address, self.leads.load(Ordering::Relaxed)).await
+        self.send(name, address, self.leads.load(Ordering::Relaxed), None).await
     }
 
-    async fn send(&self, name: &str, address: &str, leads: bool) -> Result<v1::HelloResponse, DfsError> {
+    async fn send(
+        &self,
+        name: &str,
+        address: &str,
+        leads: bool,
+        writes_after: Option<u64>,
+    ) -> Result<v1::HelloResponse, DfsError> {
+        let known_span = self.keys.state.lineage.lock().known_span();
         let mut request = Request::new(v1::HelloRequest {
             name: self.name.clone(),
             cluster_id: self.cluster.to_vec().into(),
             raft_id: self.raft_id,
             founding: self.keys.state.founding(),
             leads,
+            known_span,
+            writes_after,
             damaged: self.damaged.borrow().is_some(),
         });
         request.set_timeout(HELLO_TIMEOUT);

@@ -2,8 +2,8 @@
 //! which of them lost what they had acknowledged and are quarantined.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::v1::raft_client::RaftClient;
@@ -17,6 +17,7 @@ use transport::{ChannelPool, Expect, PeerAddress, Role};
 use super::append::TRANSFER_DEADLINE;
 use super::client::Failed;
 use super::lane::Lane;
+use crate::storage::lineage::SharedLineage;
 use crate::types::{LogId, Node, Vote};
 
 /// A heartbeat without a response for so long has failed, and the next one goes on a new stream.
@@ -29,6 +30,8 @@ pub struct Peers {
     entries: ChannelPool,
     peers: Arc<Mutex<BTreeMap<u64, Arc<Peer>>>>,
     closed: CancellationToken,
+    /// This member's, as soon as its state is open.
+    pub lineage: Arc<OnceLock<SharedLineage>>,
 }
 
 /// One raft id.
@@ -37,6 +40,8 @@ pub struct Peer {
     /// The highest log id it acknowledged to the leader with this vote.
     acknowledged: Mutex<Option<(Vote, LogId)>>,
     quarantined: AtomicBool,
+    /// From its last response to AppendEntries; 0 after a failure, because it may have started on another disk.
+    pub known_span: AtomicU64,
     /// Shared by openraft's heartbeats and those of reads; and where it leads.
     heartbeats: Mutex<Option<(Node, Arc<Lane>)>>,
     /// A commit index that waits for the next entry shall leave now.
@@ -50,7 +55,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Peers {
     pub fn new(pool: ChannelPool) -> Self {
         let entries = ChannelPool::new(pool.dialer().clone());
-        Self { entries, pool, peers: Arc::default(), closed: CancellationToken::new() }
+        Self {
+            entries,
+            pool,
+            peers: Arc::default(),
+            closed: CancellationToken::new(),
+            lineage: Arc::default(),
+        }
     }
 
     /// Ends all AppendEntries for good. openraft waits for their responses even after its shutdown, and holds the log meanwhile.

@@ -35,9 +35,10 @@ use crate::members::membership::Membership;
 use crate::members::older_cluster::Call;
 use crate::members::rollback_guard::Acknowledged;
 use crate::members::stuck;
+use crate::recovery::fork_writes::writes_after;
+use crate::recovery::rollback::Suspicion;
 use crate::space::Space;
 use crate::storage::log_store::LogStore;
-use crate::storage::open::mark_lost;
 use crate::storage::state_store::StateStore;
 use crate::transfer::{fetch, source};
 use crate::types::{
@@ -77,6 +78,7 @@ pub struct Local {
     pub leaving: Leaving,
     pub promises: LeasePromises,
     pub membership: Arc<Membership>,
+    pub suspicion: std::sync::Mutex<Suspicion>,
 }
 
 pub struct RaftService {
@@ -125,8 +127,8 @@ impl Local {
         if self.replaced.load(Ordering::Acquire) {
             return Err(Status::failed_precondition("this member goes on in a new group"));
         }
-        if self.lost.borrow().is_some() {
-            return Err(Status::failed_precondition("this member lost entries and stops"));
+        if !self.greeter.rollback_guard.is_clear() {
+            return Err(Status::failed_precondition("this member lost entries, and takes no part any more"));
         }
         Ok(())
     }
@@ -143,11 +145,7 @@ impl Local {
             "the log ends at {:?}, but {:?} was acknowledged to leader {}",
             bounds.last, append.acknowledged, append.request.vote
         );
-        if let Err(error) = mark_lost(&self.data_dir, &why) {
-            tracing::error!(%error, "cannot mark the data directory as lost");
-        }
-        self.lost.send_replace(Some(why.clone()));
-        Err(Status::data_loss(why))
+        Err(Status::data_loss(self.greeter.rollback_guard.give_up_after_rollback(&why).message))
     }
 
     /// One AppendEntries of a member. Returns when its entries are synced.
@@ -157,6 +155,13 @@ impl Local {
     ) -> Result<v1::RaftMessage, Status> {
         let message = message?;
         let append: Append = self.payload(&message)?;
+        if let Err(refusal) = self.greeter.admit_leader(message.lineage.as_ref(), &append.request) {
+            let members = self.raft.metrics().borrow().membership_config.clone();
+            if members.membership().voter_ids().eq([self.raft_id]) {
+                self.greeter.note_own_rollback(message.lineage.as_ref(), append.acknowledged).await;
+            }
+            return Err(refusal);
+        }
         self.check_acknowledged(&append)?;
         if self.space.is_full() && !append.request.entries.is_empty() {
             // The leader goes on with the others, and its heartbeats are still answered.
@@ -170,6 +175,7 @@ impl Local {
             Err(AppendError::HigherVote(vote)) => AppendResponse::HigherVote(vote),
         };
         let mut reply = answer(self.raft_id, &response).into_inner();
+        reply.known_span = self.state.lineage.lock().known_span();
         if !matches!(response, AppendResponse::HigherVote(_)) {
             self.catch_up.heard(leader, committed, tokio::time::Instant::now());
             self.heard.now();
@@ -216,19 +222,22 @@ impl Local {
     }
 
     /// What this member remembers of another one. For a member of a group from before a recovery it answers more than
-    /// that member can have, so that it gives up its raft id.
-    fn remembered(&self, raft_id: u64) -> Option<Acknowledged> {
+    /// that member can have, so that it gives up its raft id; and true.
+    fn remembered(&self, raft_id: u64) -> (Option<Acknowledged>, bool) {
         match self.state.fence() {
-            Ok(fence) if fence.raft_ids.contains(&raft_id) => Some(Acknowledged {
-                vote: fence
-                    .since
-                    .map(|since| Vote::new_committed(since.leader_id.term, since.leader_id.node_id)),
-                committed: fence.since,
-            }),
-            Ok(_) => self.greeter.others.of(raft_id),
+            Ok(fence) if fence.raft_ids.contains(&raft_id) => (
+                Some(Acknowledged {
+                    vote: fence
+                        .since
+                        .map(|since| Vote::new_committed(since.leader_id.term, since.leader_id.node_id)),
+                    committed: fence.since,
+                }),
+                true,
+            ),
+            Ok(_) => (self.greeter.others.of(raft_id), false),
             Err(error) => {
                 tracing::error!(%error, "cannot read which members belong to a group from before a recovery");
-                None
+                (None, false)
             }
         }
     }
@@ -263,7 +272,10 @@ impl RaftRpc for RaftService {
     }
 
     async fn vote(&self, request: Request<v1::RaftMessage>) -> Result<Response<v1::RaftMessage>, Status> {
+        let candidate = member(&request)?.id.clone();
         let mut ask: AskVote = self.local.take(request)?;
+        self.local.greeter.admit_candidate(candidate.as_str(), &ask.request)?;
+        // The candidate may remember another history. The next Hello finds out, and acts on it.
         if let Some(remembered) = ask.remembered {
             self.local.greeter.rollback_guard.compare_with(&remembered).map_err(Status::data_loss)?;
         }
@@ -346,7 +358,8 @@ impl RaftRpc for RaftService {
     ) -> Result<Response<v1::RaftMessage>, Status> {
         let of: Vote = self.local.take(request)?;
         let local = &self.local;
-        if local.space.is_full() || local.leaving.is_set() || local.greeter.damaged.borrow().is_some() {
+        let cannot_write = local.space.is_full() || local.space.is_stalled();
+        if cannot_write || local.leaving.is_set() || local.greeter.damaged.borrow().is_some() {
             return Err(Status::failed_precondition("this member cannot lead now"));
         }
         let _no_promises = local.promises.suspend().await;
@@ -371,6 +384,14 @@ impl RaftRpc for RaftService {
         let request = request.into_inner();
         let caller = request.raft_id;
         let local = &self.local;
+        let guard = &local.greeter.rollback_guard;
+        let writes = match request.writes_after {
+            Some(index) => Some(writes_after(guard, index).await),
+            None => None,
+        };
+        let lineage = local.state.lineage.lock().message(request.known_span);
+        let changed_index = guard.progress.borrow().changed.map_or(0, |id| id.index);
+        let (remembered, fences_caller) = local.remembered(caller);
         let metrics = local.raft.metrics().borrow().clone();
         let membership = metrics.membership_config.membership();
         let leader_is_well = leader_is_well(&metrics, &local.heard, local.election_min);
@@ -414,11 +435,19 @@ impl RaftRpc for RaftService {
             last_log_index: last.map_or(0, |last| last.index),
             last_log_term: last.map_or(0, |last| last.leader_id.term),
             mark: local.greeter.rollback_guard.acknowledged().to_bytes().into(),
-            remembered: local.remembered(caller).map_or_else(Vec::new, Acknowledged::to_bytes).into(),
+            remembered: remembered.map_or_else(Vec::new, Acknowledged::to_bytes).into(),
             disk: local.space.room(),
+            write_stalled_ms: local.space.stalls().stalled_ms(),
             device: local.space.device().to_owned(),
             feature_level: local.feature_level,
             caller_is_no_member,
+            lineage: Some(lineage),
+            went_back: guard.evidence.went_back().is_some() || (guard.was_rolled_back && local.is_blank()),
+            fences_caller,
+            knows_fork: !guard.evidence.forked().is_empty(),
+            changed_index,
+            writes,
+            last_log_leader: last.map_or(0, |last| last.leader_id.node_id),
             inconsistencies: local.state.inconsistencies(),
             state_transfer: local.state.arriving.progress(),
             unix_ms: local.greeter.clocks.own(),
@@ -427,6 +456,7 @@ impl RaftRpc for RaftService {
             left_out: local.is_blank() && !local.greeter.left_out.may_form(),
             awaits_rebuild: local.greeter.awaits_rebuild,
             version: env!("CARGO_PKG_VERSION").to_owned(),
+            supervisor: server_kit::supervisor::name().to_owned(),
             program_replaced: server_kit::program_file::is_replaced(),
             machine: server_kit::machine::name().unwrap_or_default(),
             damaged: local.greeter.damaged.borrow().is_some(),

@@ -3,6 +3,8 @@
 //! An operator says which members are lost, because a lost member and one that cannot be reached look the same from
 //! here. This member refuses if it sees that the operator is wrong ([`refusal`]): a majority answers, a member that
 //! was named answers, a silent member was not named, or another member has more than this one.
+//!
+//! Members on the other side of a fork count for no majority here, and must be named, because their writes are dropped.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,6 +21,7 @@ use tokio::time::sleep;
 use super::new_group::{Founded, Founder, NewGroup, NewGroupError};
 use crate::members::elections::is_majority;
 use crate::members::hand_off::FOR_GOOD;
+use crate::members::rollback_guard::Extent;
 use crate::network::service::Local;
 use crate::storage::log_store::LogStore;
 use crate::types::LogId;
@@ -30,16 +33,21 @@ const BETWEEN_TRIES: Duration = Duration::from_millis(500);
 const LOOKED_AT: u64 = 64;
 
 /// A voter as this member sees it now.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Surveyed {
     pub name: String,
     pub address: String,
     pub answers: bool,
     /// Term and index of the last entry in its log, if it answers.
     pub last: Option<(u64, u64)>,
+    pub applied: u64,
+    /// It answers, and would vote for this member.
+    pub votes: bool,
+    /// It answers from the other side of a fork, and knows of that. So it takes no writes, and need not be stopped.
+    pub awaits_choice: bool,
 }
 
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Debug, Default)]
 pub struct Survey {
     pub members: Vec<Surveyed>,
     /// This member and those that answer are a majority: the cluster works, or soon will.
@@ -48,6 +56,8 @@ pub struct Survey {
     pub last: Option<(u64, u64)>,
     /// The wall clock of the leader that wrote the last change which is here; 0: not known.
     pub last_change_unix_ms: u64,
+    pub applied: u64,
+    pub forks: Vec<v1::Fork>,
 }
 
 /// A new group was made. The server must start again now, because until then it takes part in nothing.
@@ -97,7 +107,8 @@ pub async fn survey(local: &Local) -> Survey {
     let metrics = local.raft.metrics().borrow().clone();
     let membership = metrics.membership_config.membership();
     let own_last = local.log.bounds().last.map(place);
-    let mut answering = vec![local.raft_id];
+    let mut answering = Vec::new();
+    let (guard, applied) = (&local.greeter.rollback_guard, local.greeter.extent().applied);
     let asked = membership.voter_ids().filter_map(|raft_id| {
         let node = membership.get_node(&raft_id)?;
         Some(async move {
@@ -105,18 +116,23 @@ pub async fn survey(local: &Local) -> Survey {
                 name: node.name.clone(),
                 address: node.address.clone(),
                 answers: true,
-                last: None,
+                ..Default::default()
             };
             if raft_id == local.raft_id {
-                member.last = own_last;
+                (member.last, member.votes) = (own_last, guard.is_clear());
                 return (raft_id, member);
             }
             for attempt in 0..TRIES {
                 if attempt > 0 {
                     sleep(BETWEEN_TRIES).await;
                 }
-                let answer = local.greeter.hello(&node.name, &node.address).await;
-                if let Some(answer) = answer.ok().filter(|answer| answer.raft_id == raft_id) {
+                let greeting = local.greeter.greet(&node.name, &node.address).await;
+                if let Some(greeting) =
+                    greeting.ok().filter(|one| one.hello.raft_id == raft_id || one.is_forked)
+                {
+                    let answer = &greeting.hello;
+                    (member.applied, member.votes) = (Extent::of(answer).applied, !greeting.stands_apart());
+                    member.awaits_choice = greeting.is_forked && answer.knows_fork;
                     member.last = Some((answer.last_log_term, answer.last_log_index));
                     return (raft_id, member);
                 }
@@ -127,7 +143,7 @@ pub async fn survey(local: &Local) -> Survey {
     });
     let mut members = Vec::new();
     for (raft_id, member) in join_all(asked).await {
-        if member.answers {
+        if member.votes {
             answering.push(raft_id);
         }
         members.push(member);
@@ -135,7 +151,15 @@ pub async fn survey(local: &Local) -> Survey {
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let log = local.log.clone();
     let last_change_unix_ms = tokio::task::spawn_blocking(move || last_change(&log)).await.unwrap_or(0);
-    Survey { members, majority: is_majority(&metrics, &answering), last: own_last, last_change_unix_ms }
+    let forks = members.iter().filter_map(|member| guard.evidence.fork_with(&member.name)).collect();
+    Survey {
+        members,
+        majority: is_majority(&metrics, &answering),
+        last: own_last,
+        last_change_unix_ms,
+        applied,
+        forks,
+    }
 }
 
 /// Why a new group must not be made out of `own`, without the members that are `lost` for good.
@@ -151,20 +175,34 @@ fn refusal(survey: &Survey, own: &str, lost: &BTreeSet<String>) -> Option<String
     }
     for member in &survey.members {
         let name = &member.name;
+        let is_forked = survey.forks.iter().any(|fork| fork.member == *name);
         match (member.answers, lost.contains(name)) {
+            (true, true) if member.awaits_choice => {}
+            (true, true) if is_forked => return Some(format!("{name} may still take writes: stop it first")),
+            (true, false) if is_forked => {
+                return Some(format!(
+                    "{name} has applied entries that {own} lacks: to drop them, name it as lost too"
+                ));
+            }
             (true, true) => return Some(format!("{name} is not lost: it answers")),
             (false, false) => {
                 return Some(format!(
                     "{name} does not answer either: start it, or say that it is lost for good too"
                 ));
             }
-            (true, false) if member.last > survey.last => {
+            (true, false) if is_newer(member, survey) => {
                 return Some(format!("{name} has newer changes than {own}: recover from {name}"));
             }
             _ => {}
         }
     }
     None
+}
+
+/// As in an election, unless a log ends before what the other has applied: its later term is from after a rollback.
+fn is_newer(member: &Surveyed, own: &Survey) -> bool {
+    let end = |last: Option<(u64, u64)>| last.map_or(0, |(_, index)| index);
+    member.applied > end(own.last) || (member.last > own.last && end(member.last) >= own.applied)
 }
 
 /// Makes a group of this member alone out of its own log and state. `first` begins the new history.
@@ -174,26 +212,27 @@ pub async fn recover(
     first: v1::Entry,
     unix_ms: u64,
 ) -> Result<Recovered, DfsError> {
-    replace_group(local, |survey| refusal(survey, &local.name, lost), first, 0, unix_ms).await
+    replace_group(local, async { refusal(&survey(local).await, &local.name, lost) }, first, 0, unix_ms).await
 }
 
-/// The same for the only member of a group whose state went back in time from the index `reached`.
+/// The same for the only member, or the heir, of a group whose state went back in time from the index `reached`.
 pub async fn recover_from_rollback(
     local: &Arc<Local>,
     reached: u64,
     first: v1::Entry,
     unix_ms: u64,
 ) -> Result<Recovered, DfsError> {
-    let has_others = |survey: &Survey| {
-        let is_alone = matches!(&survey.members[..], [only] if only.name == local.name);
-        (!is_alone).then(|| format!("{} is not the only member", local.name))
+    let has_others = async {
+        let is_alone = matches!(&survey(local).await.members[..], [only] if only.name == local.name);
+        let may = is_alone || local.inherits().await.is_some();
+        (!may).then(|| format!("{} is not the only member", local.name))
     };
     replace_group(local, has_others, first, reached, unix_ms).await
 }
 
 async fn replace_group(
     local: &Arc<Local>,
-    refusal: impl FnOnce(&Survey) -> Option<String>,
+    refusal: impl Future<Output = Option<String>>,
     first: v1::Entry,
     reached: u64,
     unix_ms: u64,
@@ -202,7 +241,7 @@ async fn replace_group(
         return Err(DfsError::new(ErrorCode::FailedPrecondition, "this server is being recovered already"));
     }
     local.leaving.set(FOR_GOOD);
-    let made = match refusal(&survey(local).await) {
+    let made = match refusal.await {
         Some(why) => Err(DfsError::new(ErrorCode::FailedPrecondition, why)),
         None => {
             tracing::warn!("making a new group of this member alone");
@@ -236,7 +275,13 @@ mod tests {
     use super::*;
 
     fn member(name: &str, last: Option<(u64, u64)>) -> Surveyed {
-        Surveyed { name: name.into(), address: format!("{name}:1"), answers: last.is_some(), last }
+        Surveyed {
+            name: name.into(),
+            address: format!("{name}:1"),
+            answers: last.is_some(),
+            last,
+            ..Default::default()
+        }
     }
 
     #[test]
@@ -245,7 +290,7 @@ mod tests {
             last: members[0].last,
             members,
             majority,
-            last_change_unix_ms: 0,
+            ..Default::default()
         };
         let here = member("m1", Some((3, 9)));
         let refused = |survey: &Survey, lost: &[&str]| {
@@ -268,5 +313,18 @@ mod tests {
         assert_eq!(refused(&five(member("m2", Some((2, 99)))), &gone), "");
         assert!(refused(&five(member("m2", Some((3, 10)))), &gone).contains("recover from m2"));
         assert!(refused(&five(member("m2", Some((3, 9)))), &["m2", "m3", "m4", "m5"]).contains("it answers"));
+        // After a rollback, the term says nothing.
+        assert!(
+            refused(&five(Surveyed { applied: 99, ..member("m2", Some((2, 99))) }), &gone)
+                .contains("recover from m2")
+        );
+        assert_eq!(refused(&Survey { applied: 9, ..five(member("m2", Some((4, 5)))) }, &gone), "");
+        let forked = |awaits_choice| Survey {
+            forks: vec![v1::Fork { member: "m2".into(), ..Default::default() }],
+            ..five(Surveyed { awaits_choice, ..member("m2", Some((4, 99))) })
+        };
+        assert!(refused(&forked(true), &gone).contains("name it as lost too"));
+        assert!(refused(&forked(false), &["m2", "m3", "m4", "m5"]).contains("stop it first"));
+        assert_eq!(refused(&forked(true), &["m2", "m3", "m4", "m5"]), "");
     }
 }

@@ -33,6 +33,7 @@ use crate::kv::{Compression, StateDb, StoreOptions};
 use crate::network::service::Local;
 use crate::storage::files;
 use crate::storage::identity::Identity;
+use crate::storage::lineage::Lineage;
 use crate::storage::log_store::LogStore;
 use crate::storage::machine::Machine;
 use crate::storage::open::DAMAGE_MARK;
@@ -88,6 +89,8 @@ pub struct Founder<'a> {
     pub unix_ms: u64,
     /// An index that the lost history is known to have reached.
     pub reached: u64,
+    /// Former members that an operator has given up.
+    pub given_up: BTreeSet<u64>,
 }
 
 impl<'a> Founder<'a> {
@@ -100,6 +103,7 @@ impl<'a> Founder<'a> {
             compression: local.compression,
             unix_ms,
             reached: 0,
+            given_up: local.suspicion().given_up.clone(),
         }
     }
 }
@@ -169,8 +173,9 @@ impl NewGroup {
             if entries.is_empty() {
                 return Ok(count);
             }
+            let mut lineage = Lineage::load(&self.db, applied);
             for entry in &entries {
-                apply_entry(&self.db, machine, entry)?;
+                apply_entry(&self.db, machine, &mut lineage, entry)?;
                 count += 1;
             }
         }
@@ -195,7 +200,7 @@ impl NewGroup {
         let start = log_id(term, raft_id, index);
         let data = EntryData::new(first, Arc::new(AtomicBool::new(false)));
         let entry = Entry { log_id: start, payload: EntryPayload::Normal(data) };
-        let results = apply_entry(&db, machine, &entry)?.results;
+        let results = apply_entry(&db, machine, &mut Lineage::load(&db, from), &entry)?.results;
         if let Some(refused) = results.0.into_iter().find_map(|result| result.error) {
             return Err(NewGroupError::Refused(format!(
                 "the state refuses its recovery: {}",
@@ -203,6 +208,7 @@ impl NewGroup {
             )));
         }
         fence.raft_ids.extend(old.nodes().map(|(id, _)| *id));
+        fence.raft_ids.extend(&founder.given_up);
         fence.since = Some(start);
         let node = Node { name: founder.name.to_owned(), address: founder.address.to_owned() };
         let members = membership_of(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));

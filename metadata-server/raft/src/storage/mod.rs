@@ -7,6 +7,7 @@ pub mod files;
 pub mod hash_history;
 pub mod identity;
 pub mod install;
+pub mod lineage;
 pub mod log_cache;
 pub mod log_store;
 pub mod machine;

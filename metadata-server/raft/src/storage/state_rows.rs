@@ -9,6 +9,7 @@ use metadata_core::kv::{KvError, KvRead, WriteSet};
 use openraft::EntryPayload;
 use prost::Message;
 
+use super::lineage::{self, Lineage};
 use super::machine::Machine;
 use super::spans;
 use super::state_store::StateError;
@@ -94,8 +95,13 @@ pub struct AppliedEntry {
     pub is_change: bool,
 }
 
-/// Applies one entry as one atomic batch.
-pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result<AppliedEntry, StateError> {
+/// Applies one entry as one atomic batch. `lineage` is that of `db`, before and after.
+pub fn apply_entry(
+    db: &StateDb,
+    machine: &dyn Machine,
+    lineage: &mut Lineage,
+    entry: &Entry,
+) -> Result<AppliedEntry, StateError> {
     let mut is_change = true;
     let mut rows = vec![(APPLIED, encode(&entry.log_id))];
     let mut spans = Vec::new();
@@ -124,7 +130,13 @@ pub fn apply_entry(db: &StateDb, machine: &dyn Machine, entry: &Entry) -> Result
             (applied.writes, applied.results)
         }
     };
+    let changed = lineage.changed_by(entry);
+    rows.extend(changed.as_ref().map(|changed| (lineage::ROW, changed.to_row())));
     db.commit(&writes, &rows)?;
+    match changed {
+        Some(changed) => *lineage = changed,
+        None => lineage.extend_to(entry.log_id.index),
+    }
     drop(spans);
     Ok(AppliedEntry { results: Results(results), is_change })
 }

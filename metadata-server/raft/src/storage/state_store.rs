@@ -31,6 +31,7 @@ use super::exports::{self, Exports};
 use super::files;
 use super::hash_history::HashHistory;
 use super::identity::DirectoryLock;
+use super::lineage::{Lineage, SharedLineage};
 use super::log_store::PurgeGate;
 use super::machine::Machine;
 use super::snapshot::Arriving;
@@ -91,6 +92,8 @@ pub struct StateStore {
     progress: watch::Sender<Progress>,
     /// An entry's hash is here before `progress` shows the entry.
     pub hashes: HashHistory,
+    /// Likewise.
+    pub lineage: SharedLineage,
     /// The last view that was given out. Calls share it until something is applied.
     latest: Mutex<Option<StateView>>,
     /// Numbers for new directories.
@@ -189,6 +192,8 @@ impl StateStore {
             return Err(StateError::Damaged("the state belongs to another raft id".into()));
         }
         let (applied, _) = applied_state(&db)?;
+        let lineage = SharedLineage::default();
+        *lineage.lock() = Lineage::load(&db, applied);
         Ok(Arc::new(Self {
             dir,
             snapshots,
@@ -199,6 +204,7 @@ impl StateStore {
             current: RwLock::new(Arc::new(db.guarded_by(lock.clone()))),
             progress: watch::Sender::new(Progress { applied, changed: applied, ..Default::default() }),
             hashes: HashHistory::default(),
+            lineage,
             latest: Mutex::default(),
             next: AtomicU64::new(number + 1),
             arriving: Arriving::default(),
@@ -325,11 +331,12 @@ impl StateStore {
         let began = tokio::time::Instant::now();
         let mut all = Vec::with_capacity(entries.len());
         let mut now = *self.progress.borrow();
+        let mut lineage = self.lineage.lock().clone();
         for entry in entries {
             if now.stands_still {
                 break;
             }
-            match apply_entry(&db, self.machine(), entry) {
+            match apply_entry(&db, self.machine(), &mut lineage, entry) {
                 Ok(applied) => {
                     all.push(applied.results);
                     now.applied = Some(entry.log_id);
@@ -350,6 +357,7 @@ impl StateStore {
             }
         }
         if !entries.is_empty() {
+            *self.lineage.lock() = lineage;
             self.progress.send_modify(|progress| *progress = Progress { failed: progress.failed, ..now });
             // The database keeps everything that a view sees.
             *self.latest() = None;
@@ -365,6 +373,8 @@ impl StateStore {
 
     /// From now on this database is the state. The old one is removed when nobody looks at it any more.
     pub(super) fn replace(&self, db: StateDb, applied: Option<LogId>) {
+        let lineage = Lineage::load(&db, applied);
+        *self.lineage.lock() = lineage;
         let db = Arc::new(db.guarded_by(self.lock.clone()));
         let mut current = self.current.write().unwrap_or_else(PoisonError::into_inner);
         let old = std::mem::replace(&mut *current, db);

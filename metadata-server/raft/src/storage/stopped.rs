@@ -7,6 +7,7 @@ use std::path::Path;
 use openraft::LogIdOptionExt;
 
 use super::files;
+use super::lineage::Lineage;
 use super::machine::Machine;
 use super::raw_log::{LogError, RawLog};
 use super::state_rows::{applied_state, apply_entry};
@@ -25,9 +26,10 @@ pub fn state_of_stopped_member(
     let db = StateDb::open(copy, options, false)?;
     let log = RawLog::open_read_only(&data_dir.join("log"), options).map_err(of_log)?;
     let (applied, _) = applied_state(&db)?;
+    let mut lineage = Lineage::load(&db, applied);
     for index in applied.next_index()..log.committed().map_err(of_log)?.next_index() {
         let missing = || StateError::Damaged(format!("entry {index} is committed and not in the log"));
-        apply_entry(&db, machine, &log.entry(index).map_err(of_log)?.ok_or_else(missing)?)?;
+        apply_entry(&db, machine, &mut lineage, &log.entry(index).map_err(of_log)?.ok_or_else(missing)?)?;
     }
     Ok(db)
 }

@@ -183,3 +183,47 @@ async fn a_former_member_that_went_on_alone_ends_no_member() {
     assert_eq!(group.at(&leader).propose(tick(10), soon()).await.unwrap().count, 15);
     group.end().await;
 }
+
+/// It elects itself and forks. The others must not take it for the member with the newer state, and stop their writes.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_put_back_to_when_it_was_alone_stops_serving() {
+    let mut group = Group::formed(&["m1"]).await;
+    group.propose(tick(1)).await;
+    let alone = group.copy_of_disk("m1").await;
+    for name in ["m2", "m3"] {
+        group.prepare(name);
+        group.start(name).await;
+        group.add(name).await;
+    }
+    group.propose(tick(2)).await;
+    group.agree().await;
+    let (id, had) = (group.at("m1").me().raft_id, group.at("m1").progress().borrow().applied);
+    for name in ["m2", "m3"] {
+        let dir = group.places[name].dir.path().to_owned();
+        let remembered = || crate::members::rollback_guard::AcknowledgedByOthers::open(dir.clone()).of(id);
+        until(|| remembered().is_some_and(|known| known.committed >= had)).await;
+    }
+    for name in ["m2", "m3", "m1"] {
+        group.kill(name).await;
+    }
+    group.places.get_mut("m1").unwrap().dir = alone;
+    group.start("m1").await;
+    group.propose(tick(100)).await;
+    group.start("m2").await;
+    group.start("m3").await;
+    until(|| group.at("m1").ensure_not_apart().is_err()).await;
+    assert!(group.at("m1").propose(tick(1), soon()).await.is_err() && !group.at("m1").has_given_up());
+    group.kill("m1").await;
+    group.at(&group.leader().await).ensure_no_rollback().unwrap();
+    assert_eq!(group.read_total().await, 3);
+    group.end().await;
+}
+
+async fn until(holds: impl Fn() -> bool) {
+    let polled = async {
+        while !holds() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    };
+    timeout(PATIENCE, polled).await.expect("it comes true");
+}

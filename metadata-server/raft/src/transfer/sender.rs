@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Status};
 
 use super::must_fit;
+use crate::members::forks::fork_with;
 use crate::network::append::Appender;
 use crate::network::client::Failed;
 use crate::network::peers::Peers;
@@ -86,6 +87,9 @@ impl SnapshotSender {
         let answer = answer.map_err(Failed::new)?.map_err(Failed::new)?.into_inner();
         if answer.raft_id != self.target {
             return Err(Failed::new("its data directory was formatted again"));
+        }
+        if fork_with(&self.stores.state, &answer).is_some() {
+            return Err(Failed::new("it has applied entries that this leader lacks"));
         }
         Ok(answer)
     }

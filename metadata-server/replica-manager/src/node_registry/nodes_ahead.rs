@@ -45,12 +45,12 @@ impl NodesAhead {
 
     /// A node registers and has `seen` this. A quorum has confirmed since then that the log is at `now`. True if it is ahead.
     ///
-    /// The log grows, and would soon pass a node that is a little ahead. Without other members, no server can have told a node more
-    /// than the start of this leadership before its first registration.
-    pub fn registers(&self, node: &NodeId, seen: LogMark, now: LogMark, is_only_member: bool) -> bool {
+    /// The log grows, and would soon pass a node that is a little ahead. But a node notes positions only from a leader with which
+    /// it is registered, so at its first registration it cannot know more than the start of this leadership.
+    pub fn registers(&self, node: &NodeId, seen: LogMark, now: LogMark) -> bool {
         let mut evidence = self.lock();
         let is_first = evidence.registered.insert(node.clone()) && evidence.start.term == now.term;
-        let is_ahead = seen.exceeds(if is_first && is_only_member { evidence.start } else { now });
+        let is_ahead = seen.exceeds(if is_first { evidence.start } else { now });
         if is_ahead {
             evidence.ahead.insert(node.clone(), seen);
             self.found.notify_one();
@@ -123,7 +123,7 @@ mod tests {
             ahead.begin_leading(mark(3, 100));
             let mut all = Vec::new();
             for (number, (index, is_down)) in nodes.iter().enumerate() {
-                ahead.registers(&node(number), mark(0, *index), mark(3, 100), true);
+                ahead.registers(&node(number), mark(0, *index), mark(3, 100));
                 all.push((node(number), *is_down));
             }
             assert_eq!(ahead.reached_by_most(&all), reached, "{nodes:?}");
@@ -134,13 +134,12 @@ mod tests {
     fn only_what_no_leader_can_have_said_is_ahead() {
         let (ahead, now) = (NodesAhead::default(), mark(3, 200));
         ahead.begin_leading(mark(3, 100));
-        assert!(ahead.registers(&node(1), mark(4, 0), now, false), "a later term");
-        assert!(!ahead.registers(&node(2), mark(3, 150), now, false), "another member may have said it");
-        assert!(ahead.registers(&node(3), mark(3, 150), now, true), "the log has only passed it since");
-        assert!(!ahead.registers(&node(3), mark(3, 200), now, true) && ahead.contains(&node(3)));
-        assert!(!ahead.registers(&node(4), mark(2, 100), now, true));
-        assert!(!ahead.registers(&node(4), mark(3, 200), now, true), "this leader has said it");
-        assert!(!ahead.registers(&node(1), mark(0, 0), now, false) && !ahead.contains(&node(1)));
+        assert!(ahead.registers(&node(1), mark(4, 0), now), "a later term");
+        assert!(ahead.registers(&node(3), mark(3, 150), now), "the log has only passed it since");
+        assert!(!ahead.registers(&node(3), mark(3, 200), now) && ahead.contains(&node(3)));
+        assert!(!ahead.registers(&node(4), mark(2, 100), now));
+        assert!(!ahead.registers(&node(4), mark(3, 200), now), "this leader has said it");
+        assert!(!ahead.registers(&node(1), mark(0, 0), now) && !ahead.contains(&node(1)));
         ahead.begin_leading(mark(4, 300));
         assert!(ahead.is_empty());
     }

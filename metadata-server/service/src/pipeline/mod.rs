@@ -132,6 +132,8 @@ impl Operations {
             return Ok(());
         }
         self.follow_master_key()?;
+        let consensus = &self.parts.consensus;
+        consensus.suspect_rollback(self.has_pending_rollback(&consensus.local_view()?)?);
         self.replicas().begin_leading(term)
     }
 

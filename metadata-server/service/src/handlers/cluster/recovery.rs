@@ -229,6 +229,8 @@ fn answer(name: &str, survey: Survey) -> v1::SurveyResponse {
         last_log_term,
         last_log_index,
         last_change_unix_ms: survey.last_change_unix_ms,
+        forks: survey.forks,
+        applied_index: survey.applied,
     }
 }
 

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{MAX_ADDRESS_BYTES, MAX_DEFICITS_LOOKED_AT, MAX_INCONSISTENT_ROWS_LISTED};
+use dfs_types::limits::{MAX_ADDRESS_BYTES, MAX_INCONSISTENT_ROWS_LISTED};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use metadata_core::query;
 
@@ -44,12 +44,15 @@ impl Operations {
                 leader: status.leader,
                 applied_index: status.last_log_index.unwrap_or(0),
                 reachable: status.reachable,
+                lagging: status.lagging,
+                write_stalled_ms: status.write_stalled_ms,
                 disk: status.disk,
                 feature_level: status.feature_level.unwrap_or(0),
                 waits_to_be_added: status.waits_to_be_added,
                 state_transfer: status.state_transfer,
                 keys: status.keys,
                 version: status.version,
+                supervisor: status.supervisor,
                 program_replaced: status.program_replaced,
             })
             .collect()
@@ -78,73 +81,34 @@ impl Session {
     ) -> Result<v1::ClusterStatusResponse, DfsError> {
         let view = self.view().await?;
         let cluster = cluster_row(&view)?;
-        let (clock, counters) = (query::clock(&view)?, query::counters(&view)?);
-        let nodes = query::nodes_in_cluster(&view)?;
         let raft = self.parts().consensus.metrics_snapshot();
         let members = self.members_message().await;
+        let rollback = self.rollback_status().await;
         let gateways = self.operations.gateways(&members).await;
         let looked_at = view.clone();
         let looking = self.scan(move |session| {
             let inconsistencies = query::inconsistencies(&looked_at, MAX_INCONSISTENT_ROWS_LISTED)?;
-            let deficits = query::deficit_totals(&looked_at, MAX_DEFICITS_LOOKED_AT)?;
-            let fault_tolerance = session.replicas().fault_tolerance(&looked_at)?;
-            Ok((inconsistencies, deficits, query::kept_bytes(&looked_at)?, fault_tolerance))
+            Ok((inconsistencies, session.replicas().chunk_status(&looked_at)?))
         });
-        let (mut inconsistencies, deficits, kept_bytes, fault_tolerance) = looking.await?;
-        let looked_at = view.clone();
-        let coding_obstacles = self.scan(move |session| {
-            let has_files_left = query::next_conversion(&looked_at).is_ok_and(|next| next.is_some());
-            session.replicas().coding_obstacles(
-                &looked_at,
-                &query::recode_demand(&looked_at)?,
-                has_files_left,
-            )
-        });
-        let coding_obstacles = coding_obstacles.await?;
+        let (mut inconsistencies, of_chunks) = looking.await?;
         // Everybody may ask for the status, and these rows are named by what is in their keys, such as names of files.
         if !self.is_admin() {
             inconsistencies.rows.clear();
         }
-        let recovery = query::open_recovery(&view)?;
         let status = v1::ClusterStatusResponse {
-            health: None,
-            copies_rising_to: query::copies_rising_to(&cluster),
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
             term: raft.term,
             position: view.position().0,
-            cluster_time_ms: clock.cluster_ms,
-            epoch_floor: clock.epoch_floor,
-            nodes: nodes.iter().map(|node| self.node_info(node)).collect::<Result<_, _>>()?,
             gateways,
-            files: counters.files,
-            chunks: counters.chunks,
-            coded_chunks: counters.stripes,
-            chunks_to_recode: counters.recodings,
-            coding_obstacles,
-            deficits: deficits.chunks,
-            uploads: counters.uploads,
-            trash_chunks: counters.trash_chunks,
-            pending_purges: counters.pending_purges,
-            trash_bytes: counters.trash_bytes,
-            kept_bytes,
-            fault_tolerance,
-            lacking: deficits.by_copies,
-            lacking_partial: deficits.partial,
-            feature_level: cluster.feature_level,
+            rollback,
             feature_level_supported: supported(&members),
             members,
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
-            nodes_ahead: self.replicas().nodes_ahead(&nodes),
-            recovery_progress: recovery
-                .as_ref()
-                .map(|_| self.replicas().recovery_progress(&view))
-                .transpose()?,
-            recovery: recovery.map(|open| self.recovery_info(&open)),
             strangers_forbidden: cluster.strangers_forbidden,
-            paused_workers: query::paused_workers(&view)?,
             backups: Some(self.backup_status(&view)?),
+            ..of_chunks
         };
         Ok(v1::ClusterStatusResponse { health: Some(self.health(&status).await), ..status })
     }
@@ -217,7 +181,10 @@ impl Session {
         request: v1::RemoveMemberRequest,
     ) -> Result<v1::ListMembersResponse, DfsError> {
         let name = NodeId::new(request.name.as_str())?;
-        self.parts().consensus.remove_member(name.as_str(), self.deadline).await?;
+        match request.discard_newer {
+            true => self.give_up_member(name.as_str()).await?,
+            false => self.parts().consensus.remove_member(name.as_str(), self.deadline).await?,
+        }
         self.list_members(v1::ListMembersRequest {}).await
     }
 }

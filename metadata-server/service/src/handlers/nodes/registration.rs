@@ -26,6 +26,13 @@ impl Session {
 
     pub async fn heartbeat(&self, request: v1::HeartbeatRequest) -> Result<v1::HeartbeatResponse, DfsError> {
         let response = self.replicas().heartbeat(&request)?;
+        if !self.operations.leads() {
+            // The position may be of the next leader, which would take it for a sign of a rollback.
+            return Err(DfsError::new(
+                dfs_types::ErrorCode::Unavailable,
+                "this server does not lead any more",
+            ));
+        }
         let node = NodeId::new(request.node_id.as_str())?;
         if !response.register_again {
             self.parts().audit.refused_at(&node, &request.refusals);
