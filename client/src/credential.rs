@@ -13,7 +13,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use crate::awake::Deadline;
 use crate::dial::Dials;
 use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
-use crate::retry::{Backoff, LATE, Verdict, attempt_time, found_no_member, judge};
+use crate::retry::{Backoff, LATE, Verdict, attempt_time, found_no_member, judge, unserved};
 use crate::servers::Servers;
 use crate::session::SessionFile;
 use crate::signed::Signed;
@@ -191,7 +191,7 @@ async fn try_servers(
         tracing::debug!(address, call = request.name(), code = %error.code, error = %error.message, "call failed");
         let pause = backoff.pause();
         if pause >= deadline.remaining() {
-            return Err(error.context(format!("metadata server {address}")));
+            return Err(unserved(error).context(format!("metadata server {address}")));
         }
         if attempts.is_multiple_of(servers.count()) {
             tokio::time::sleep(pause).await;

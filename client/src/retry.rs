@@ -65,9 +65,16 @@ fn is_answer(status: &Status) -> bool {
 }
 
 /// Whether the call has reached no member: no server, or one that has lost its data or was taken out. Such a server never finds
-/// the leader, however long one waits. Released servers tell that only in the message.
+/// the leader, however long one waits.
 pub(crate) fn found_no_member(status: &Status) -> bool {
-    !is_answer(status) || from_status(status).message.ends_with("part of no cluster yet")
+    !is_answer(status) || from_status(status).reason() == "no_cluster_yet"
+}
+
+/// Marks the last error of a call that no metadata server has served, unless a leader has given a reason of its own.
+pub(crate) fn unserved(error: DfsError) -> DfsError {
+    let is_outage = error.code != ErrorCode::Overloaded
+        && matches!(error.advice().reason.as_str(), "" | "no_cluster_yet");
+    if is_outage { error.with_reason("metadata_unavailable") } else { error }
 }
 
 /// Judges a status. If it has our trailer, it comes from a server that knows what it did. Otherwise the connection

@@ -24,7 +24,7 @@ use crate::dial::Dials;
 use crate::longest::Longest;
 use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
 use crate::read_batch::{ReadBatcher, Route};
-use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, found_no_member, judge};
+use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, found_no_member, judge, unserved};
 use crate::servers::Servers;
 use crate::signed::Signed;
 use crate::watch::ChangeHints;
@@ -216,10 +216,10 @@ impl Rpc {
                 Err(error)
                     if ambiguous && (error.is_retryable() || error.code == ErrorCode::RequestTooOld) =>
                 {
-                    return Err(DfsError::new(
-                        ErrorCode::UnknownOutcome,
-                        format!("{}; whether the change was made is not known", error.message),
-                    ));
+                    let message = format!("{}; whether the change was made is not known", error.message);
+                    return Err(
+                        DfsError::new(ErrorCode::UnknownOutcome, message).with_reason(&error.advice().reason)
+                    );
                 }
                 other => return other,
             }
@@ -272,7 +272,7 @@ impl Rpc {
         let mut asked: Vec<usize> = Vec::new();
         let mut newest = None;
         let mut next = Instant::now();
-        let mut last = DfsError::new(ErrorCode::Timeout, "no answer in time");
+        let mut last = unserved(DfsError::new(ErrorCode::Timeout, "no answer in time"));
         loop {
             let remaining = deadline.remaining();
             if remaining.is_zero() {
@@ -317,7 +317,7 @@ impl Rpc {
                         self.servers.silence();
                     }
                     tracing::debug!(address, request_id, attempt, code = %error.code, error = %error.message, "call failed");
-                    last = error.context(format!("metadata server {address} (attempt {attempt})"));
+                    last = unserved(error).context(format!("metadata server {address} (attempt {attempt})"));
                     // Another address may answer at once, so there is a pause only when all of them have failed.
                     let pause = backoff.pause();
                     let all_failed = (attempt as usize).is_multiple_of(self.servers.count()) || attempt > 8;

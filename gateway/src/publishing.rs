@@ -54,7 +54,7 @@ async fn publish_next(client: &Client) -> Result<bool, DfsError> {
         // The file was deleted or published meanwhile, and the ticket ended with that.
         Err(error) if error.code.is_not_found() || error.code == ErrorCode::Unauthenticated => Ok(true),
         // Another try would not help, and a pause would hold up the files behind it.
-        Err(error) if error.message == customer_key::missing().message => {
+        Err(error) if error.reason() == customer_key::missing().reason() => {
             tracing::warn!(version, "a file is not published, because it is encrypted with a customer's key");
             Ok(true)
         }

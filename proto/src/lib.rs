@@ -24,7 +24,9 @@ pub mod get;
 pub mod give;
 mod import;
 pub mod join;
+mod member_state;
 pub mod members;
+pub mod older_servers;
 #[cfg(feature = "grpc")]
 mod pieces;
 pub mod plain_http;

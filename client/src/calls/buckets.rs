@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::DagProfile;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use crate::options::BucketOptions;
 use crate::{Client, Result};
@@ -112,8 +112,8 @@ fn with_its_code(bucket: v1::Bucket, options: &BucketOptions) -> Result<v1::Buck
 }
 
 pub(super) fn older_servers(what: &str) -> DfsError {
-    let message = format!(
-        "{what}, because its metadata servers are of an older release: upgrade them all, then `dfsctl cluster feature-level raise`"
-    );
-    DfsError::new(ErrorCode::FailedPrecondition, message)
+    let message = format!("{what}, because its metadata servers are of an older release");
+    let remedy = ": upgrade them all, then `dfsctl cluster feature-level raise`";
+    let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
+    error.with_remedy(remedy, [Step::new("raise_feature_level", &[])])
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
 use dfs_proto::v1::{FileChange, FileChangeKind, RestorePoint};
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::history::Candidate;
 use crate::{Client, Result, Watcher};
@@ -141,9 +141,11 @@ impl FeedScope {
             page = watcher.read().await?;
         }
         let message = format!(
-            "the bucket has more than {} pages of changes since then: choose a later time, or use `dfsctl restore`",
+            "the bucket has more than {} pages of changes since then: choose a later time",
             self.max_pages
         );
-        Err(DfsError::new(ErrorCode::LimitExceeded, message))
+        let remedy = ", or use `dfsctl restore`";
+        let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("history_too_long");
+        Err(error.with_remedy(remedy, [Step::new("use_dfsctl", &[])]))
     }
 }

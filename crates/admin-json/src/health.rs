@@ -1,6 +1,7 @@
 //! Findings, and the failures that the cluster survives.
 
 use dfs_proto::v1;
+use dfs_types::Step;
 use serde::Serialize;
 use utoipa::ToSchema;
 
@@ -9,10 +10,43 @@ use utoipa::ToSchema;
 pub struct Finding {
     /// A stable word, for scripts.
     pub code: String,
+    /// The code, or a more exact word if the code has several causes.
+    pub reason: String,
     /// `problem` or `warning`.
     pub severity: &'static str,
     pub message: String,
     pub remedy: String,
+    /// The remedy as data. Empty if the leader is of release 0.10.
+    pub steps: Vec<RemedyStep>,
+}
+
+/// Steps are taken in their order, each only if its condition holds.
+#[derive(Serialize, ToSchema)]
+pub struct RemedyStep {
+    /// A stable word, such as `resume_node`.
+    pub action: String,
+    /// The servers, buckets or users that the action names.
+    pub targets: Vec<String>,
+    /// A stable word for what only the operator can know, such as `disk_lost`. Null: always.
+    pub condition: Option<String>,
+    /// Of a finding: the step in words, without its condition.
+    pub text: Option<String>,
+    /// The request that takes the step, if this API has one.
+    pub request: Option<String>,
+}
+
+impl From<Step> for RemedyStep {
+    fn from(Step { action, targets, condition, text }: Step) -> Self {
+        let request = match (action.as_str(), &targets[..]) {
+            ("show_node", [node]) => Some(format!("GET /nodes/{node}")),
+            ("resume_worker", [worker]) => {
+                Some(format!(r#"PUT /cluster/workers/{worker} {{"paused":false}}"#))
+            }
+            _ => None,
+        };
+        let [condition, text] = [condition, text].map(|words| Some(words).filter(|words| !words.is_empty()));
+        Self { action, targets, condition, text, request }
+    }
 }
 
 /// How many of one kind may fail at once with every chunk readable and a quorum of metadata servers left.
@@ -29,9 +63,11 @@ impl From<&v1::HealthFinding> for Finding {
     fn from(finding: &v1::HealthFinding) -> Self {
         Self {
             code: finding.code.clone(),
+            reason: if finding.reason.is_empty() { &finding.code } else { &finding.reason }.clone(),
             severity: if finding.warning { "warning" } else { "problem" },
             message: finding.message.clone(),
             remedy: finding.remedy.clone(),
+            steps: finding.steps.iter().map(|step| Step::from(step.clone()).into()).collect(),
         }
     }
 }

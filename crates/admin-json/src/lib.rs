@@ -11,5 +11,5 @@ pub use cluster::{
     free_bytes, reclaimable_bytes,
 };
 pub use dialect::Dialect;
-pub use health::{FailuresSurvived, Finding};
+pub use health::{FailuresSurvived, Finding, RemedyStep};
 pub use servers::{Gateway, Member, Node, member_role, node_state};

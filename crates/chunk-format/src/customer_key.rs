@@ -77,7 +77,7 @@ impl CustomerKey {
 /// The refusal for a reader who has no key.
 pub fn missing() -> DfsError {
     let message = "the file is encrypted with a customer's key (SSE-C): read it over S3, and send that key";
-    DfsError::new(ErrorCode::InvalidArgument, message)
+    DfsError::new(ErrorCode::InvalidArgument, message).with_reason("customer_key_needed")
 }
 
 #[cfg(test)]

@@ -44,10 +44,13 @@ impl Shared {
     }
 }
 
+/// By component: a stable word, and a sentence.
+type Obstacles = BTreeMap<&'static str, (String, Cow<'static, str>)>;
+
 #[derive(Default)]
 struct Reasons {
     failed: Option<&'static str>,
-    not_ready: BTreeMap<&'static str, Cow<'static, str>>,
+    not_ready: Obstacles,
 }
 
 impl Health {
@@ -58,7 +61,8 @@ impl Health {
         version: &'static str,
         components: &[&'static str],
     ) -> Self {
-        let not_ready: BTreeMap<_, _> = components.iter().map(|name| (*name, "starting".into())).collect();
+        let not_ready: BTreeMap<_, _> =
+            components.iter().map(|name| (*name, ("starting".into(), "starting".into()))).collect();
         let (ready, _) = watch::channel(not_ready.is_empty());
         let reasons = Mutex::new(Reasons { failed: None, not_ready });
         let changes = watch::Sender::new(0);
@@ -76,8 +80,18 @@ impl Health {
 
     /// `reason` says nothing secret, because callers without a credential can read it.
     pub fn not_ready(&self, component: &'static str, reason: impl Into<Cow<'static, str>>) {
+        self.not_ready_because(component, "not_ready", reason);
+    }
+
+    /// `code` is a stable word, for programs that act on the cause.
+    pub fn not_ready_because(
+        &self,
+        component: &'static str,
+        code: &str,
+        reason: impl Into<Cow<'static, str>>,
+    ) {
         self.change(|reasons| {
-            reasons.not_ready.insert(component, reason.into());
+            reasons.not_ready.insert(component, (code.to_owned(), reason.into()));
         });
     }
 
@@ -103,7 +117,7 @@ impl Health {
     /// `ready`, or why not, in one line.
     pub(crate) fn summary(&self) -> String {
         let reasons = self.reasons();
-        let each = reasons.not_ready.iter().map(|(component, reason)| format!("{component}: {reason}"));
+        let each = reasons.not_ready.iter().map(|(component, (_, reason))| format!("{component}: {reason}"));
         let all: Vec<_> = reasons.failed.map(str::to_owned).into_iter().chain(each).collect();
         if all.is_empty() { "ready".to_owned() } else { format!("not ready: {}", all.join("; ")) }
     }
@@ -149,7 +163,7 @@ impl Health {
         self.shared.reasons.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn answer(&self, status: StatusCode, word: &str, reasons: Value) -> Response {
+    fn answer(&self, status: StatusCode, word: &str, reasons: Obstacles) -> Response {
         let build = crate::build::info();
         let mut body = json!({
             "status": word,
@@ -161,8 +175,9 @@ impl Health {
         for (field, value) in self.shared.details.lock().unwrap_or_else(PoisonError::into_inner).iter() {
             body[*field] = value.clone();
         }
-        if !reasons.is_null() {
-            body["reasons"] = reasons;
+        for (component, (code, reason)) in reasons {
+            body["codes"][component] = code.into();
+            body["reasons"][component] = reason.into();
         }
         (status, Json(body)).into_response()
     }
@@ -171,8 +186,12 @@ impl Health {
 async fn health(State(health): State<Health>) -> Response {
     let failed = health.reasons().failed;
     match failed {
-        None => health.answer(StatusCode::OK, "ok", Value::Null),
-        Some(reason) => health.answer(StatusCode::SERVICE_UNAVAILABLE, "failed", json!({"server": reason})),
+        None => health.answer(StatusCode::OK, "ok", Obstacles::new()),
+        Some(reason) => health.answer(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "failed",
+            [(SERVER, ("failed".into(), reason.into()))].into(),
+        ),
     }
 }
 
@@ -181,14 +200,14 @@ async fn ready(State(health): State<Health>) -> Response {
         let reasons = health.reasons();
         let mut all = reasons.not_ready.clone();
         if let Some(reason) = reasons.failed {
-            all.insert(SERVER, reason.into());
+            all.insert(SERVER, ("failed".into(), reason.into()));
         }
         all
     };
     if reasons.is_empty() {
-        health.answer(StatusCode::OK, "ready", Value::Null)
+        health.answer(StatusCode::OK, "ready", reasons)
     } else {
-        health.answer(StatusCode::SERVICE_UNAVAILABLE, "not_ready", json!(reasons))
+        health.answer(StatusCode::SERVICE_UNAVAILABLE, "not_ready", reasons)
     }
 }
 

@@ -32,9 +32,11 @@ pub mod request_id;
 pub mod secret_file;
 pub mod shutdown;
 mod span_fields;
+pub mod supervisor;
 pub mod systemd;
 #[cfg(any(test, feature = "test-folder"))]
 pub mod test_folder;
+pub mod write_stalls;
 
 mod file_stamp;
 

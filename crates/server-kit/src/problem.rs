@@ -5,7 +5,7 @@
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use dfs_types::error::Need;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, Step};
 use http::header::{CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::{Value, json};
@@ -49,7 +49,13 @@ impl Problem {
             "status": self.status().as_u16(),
             "detail": self.error.message,
             "code": code.as_str(),
+            "reason": self.error.reason(),
         });
+        let advice = self.error.advice();
+        if !advice.summary.is_empty() {
+            document["summary"] = advice.summary.into();
+            document["steps"] = steps_json(&advice.steps);
+        }
         if let Some(id) = request_id::current() {
             document["request_id"] = id.as_str().into();
             document["instance"] = format!("urn:dfs:request:{id}").into();
@@ -65,6 +71,15 @@ impl Problem {
         }
         document
     }
+}
+
+/// The member `steps` of a problem document.
+pub fn steps_json(steps: &[Step]) -> Value {
+    let each = steps.iter().map(|step| {
+        let condition = Some(&step.condition).filter(|word| !word.is_empty());
+        json!({ "action": step.action, "targets": step.targets, "condition": condition })
+    });
+    each.collect()
 }
 
 impl From<DfsError> for Problem {

@@ -45,7 +45,9 @@ pub(crate) fn watch(stop: Shutdown) {
                 return;
             };
             if !IS_REPLACED.swap(replaced, Ordering::Relaxed) && replaced {
-                tracing::info!("the program was replaced on disk: `dfsctl machine restart` runs the new one");
+                tracing::info!(
+                    "the program was replaced on disk: a restart runs the new one, and `dfsctl cluster check` says how"
+                );
             }
         }
     });

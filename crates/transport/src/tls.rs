@@ -149,6 +149,12 @@ impl Tls {
         Ok(Certificate::read(pem)?.0)
     }
 
+    /// Whether a certificate of this chain is revoked.
+    pub fn is_revoked(&self, pem: &[u8]) -> bool {
+        let chain = certificates(pem).unwrap_or_default();
+        chain.split_first().is_some_and(|(own, issuers)| self.revoked.has(own, issuers))
+    }
+
     /// Fails unless the certificate is of this server.
     pub fn must_be(&self, role: Role, id: &str) -> Result<(), TransportError> {
         match self.identity() {

@@ -149,7 +149,7 @@ pub struct DfsError {
     /// For `chunks_missing`: what to do with which chunk index of the upload.
     pub chunks: Vec<ChunkNeed>,
     /// For `inconsistent`, only inside a metadata server: the key of the row that can be set aside, or else of
-    /// the inconsistent row.
+    /// the inconsistent row. For other codes it is opaque, and holds what [`Self::advice`] returns.
     pub row: Vec<u8>,
     /// For `not_found`: the version id of the delete marker that is there. Empty if there is none that S3 shows.
     pub delete_marker: String,
@@ -199,6 +199,11 @@ impl DfsError {
     /// The same error with `context: ` before its sentence.
     pub fn context(mut self, context: impl fmt::Display) -> Self {
         self.message = format!("{context}: {}", self.message);
+        let mut advice = self.advice();
+        if !advice.summary.is_empty() {
+            advice.summary = format!("{context}: {}", advice.summary);
+            self.set_advice(advice);
+        }
         self
     }
 

@@ -3,6 +3,7 @@
 
 pub mod actions;
 pub mod addresses;
+pub mod advice;
 pub mod backoff;
 pub mod build;
 pub mod cache;
@@ -23,6 +24,7 @@ pub mod tags;
 pub mod troubleshooting;
 
 pub use actions::{Action, Actions};
+pub use advice::{Advice, Step};
 pub use backoff::Backoff;
 pub use doors::{Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
 pub use erasure::{ErasureCode, ErasureCodeError};

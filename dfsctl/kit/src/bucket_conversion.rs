@@ -201,5 +201,6 @@ fn stalled(name: &str, progress: &str, obstacles: &[String]) -> CliError {
         hint: Some(format!(
             "the setting is changed, and the conversion goes on once it can: `dfsctl bucket show {name}`"
         )),
+        advice: None,
     }
 }

@@ -98,8 +98,17 @@ impl Output {
     /// Prints an error to stderr: `dfsctl: ...`, or a JSON object.
     pub fn error(&self, error: &CliError) {
         let text = if self.is_json() {
+            let steps = error.advice.iter().flat_map(|advice| advice.steps.clone());
+            let steps: Vec<_> = steps.map(admin_json::RemedyStep::from).collect();
             let value = serde_json::json!({
-                "error": { "code": error.code, "message": error.message, "hint": error.hint, "exit": error.exit.code() }
+                "error": {
+                    "code": error.code,
+                    "reason": error.reason(),
+                    "message": error.message,
+                    "hint": error.hint,
+                    "steps": steps,
+                    "exit": error.exit.code(),
+                }
             });
             value.to_string()
         } else {

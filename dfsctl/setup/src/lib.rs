@@ -11,6 +11,7 @@ mod join_token;
 pub mod machine;
 pub mod node;
 pub mod pki;
+mod readiness;
 pub mod serve;
 
 use dfsctl_kit::{

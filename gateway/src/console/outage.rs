@@ -33,11 +33,7 @@ pub async fn explain(request: Request, next: Next) -> Response {
 fn explained(document: &[u8]) -> Option<String> {
     let mut problem: Value = serde_json::from_slice(document).ok()?;
     let detail = problem["detail"].as_str()?;
-    // `DfsError` has no field for who failed. The test below holds the SDK to these words.
-    if !["metadata server ", "no metadata server", "no answer in time"]
-        .iter()
-        .any(|text| detail.starts_with(text))
-    {
+    if problem["reason"] != "metadata_unavailable" {
         return None;
     }
     let outcome = match problem["code"].as_str()? {

@@ -184,7 +184,11 @@ fn failures(
             Gap::VersionGone => "version_gone",
             Gap::Unproven => "history_gap",
         };
-        FileFailure { path, code, message: gap.message(point) }
+        FileFailure {
+            code,
+            reason: code.to_owned(),
+            ..FileFailure::new(path, DfsError::new(ErrorCode::NotFound, gap.message(point)))
+        }
     });
     gaps.chain(errors.into_iter().map(|(path, error)| FileFailure::new(path, error))).collect()
 }

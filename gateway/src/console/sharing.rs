@@ -3,6 +3,7 @@
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo, UploadLimits};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
+use dfs_types::Step;
 use dfs_types::limits::{GIB, PUBLISHING_BYTES};
 use dfs_types::path::split_path;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -76,10 +77,12 @@ pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathF
         || files.iter().map(|file| file.size).sum::<u64>() > MAX_CONSOLE_PUBLISH_BYTES
     {
         let message = format!(
-            "the console publishes at most {MAX_CONSOLE_PUBLISH_FILES} files and {} GiB at once: use `dfsctl publish`",
+            "the console publishes at most {MAX_CONSOLE_PUBLISH_FILES} files and {} GiB at once",
             MAX_CONSOLE_PUBLISH_BYTES / GIB
         );
-        return Err(DfsError::new(ErrorCode::LimitExceeded, message));
+        let remedy = ": use `dfsctl publish`";
+        let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("too_large_for_console");
+        return Err(error.with_remedy(remedy, [Step::new("use_dfsctl", &[])]));
     }
     // The client reads within the memory that all callers of the gateway share.
     let published = match path.ends_with('/') {

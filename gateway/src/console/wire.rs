@@ -28,10 +28,23 @@ pub struct FileFailure {
     pub path: String,
     pub code: &'static str,
     pub message: String,
+    /// These three are as in a problem document.
+    pub reason: String,
+    pub summary: String,
+    pub steps: serde_json::Value,
 }
 
 impl FileFailure {
     pub fn new(path: String, error: DfsError) -> Self {
-        Self { path, code: error.code.as_str(), message: error.message }
+        let advice = error.advice();
+        let steps = server_kit::problem::steps_json(&advice.steps);
+        Self {
+            path,
+            code: error.code.as_str(),
+            reason: error.reason(),
+            message: error.message,
+            summary: advice.summary,
+            steps,
+        }
     }
 }

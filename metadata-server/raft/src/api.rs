@@ -44,6 +44,10 @@ pub struct MemberStatus {
     pub reachable: bool,
     /// Its last log index, if it answered.
     pub last_log_index: Option<u64>,
+    /// A voter that answers, and whose log is more than a second behind.
+    pub lagging: bool,
+    /// For so long a write has waited for its disk; 0 if none is stalled.
+    pub write_stalled_ms: u64,
     /// It lost entries it had acknowledged: nothing is sent to it until it comes back with a new id.
     pub quarantined: bool,
     /// The room on its disk, if it answered and has looked.
@@ -58,6 +62,7 @@ pub struct MemberStatus {
     pub version: String,
     /// Its program was replaced on disk since it started.
     pub program_replaced: bool,
+    pub supervisor: String,
     /// Its host name or Kubernetes node; empty if that is not known.
     pub machine: String,
     /// The device of its data directory; empty if that is not known.

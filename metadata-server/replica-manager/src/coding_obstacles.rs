@@ -70,7 +70,8 @@ impl ReplicaManager {
             return Ok(found);
         }
         if query::open_recovery(kv)?.is_some() {
-            let remedy = "check the files, then `dfsctl cluster end-recovery`";
+            let remedy =
+                "coding goes on after the recovery, and `dfsctl cluster check` says when that can end";
             found.push(obstacle("recovery_open", "no chunk is converted while a recovery is open", remedy));
         }
         if let Some(member) = self.log.status().member_out_of_space {

@@ -27,6 +27,12 @@ pub struct ProblemDocument {
     /// For programs: see the list of codes.
     #[schema(example = "not_found")]
     code: String,
+    /// The code, or a more exact word if the code has several causes.
+    reason: String,
+    /// With `steps`: `detail` without the words of the remedy.
+    summary: Option<String>,
+    /// The remedy as data.
+    steps: Option<Vec<admin_json::RemedyStep>>,
     /// As in the header `x-request-id`, and in the logs of every server the request went through.
     request_id: Option<String>,
     /// The request id as a URI.

@@ -31,7 +31,20 @@ async fn grpc_and_rest_have_the_same_findings_with_problems_first() {
         let rest = server.rest("GET", "/cluster", Some(key), "").await.json;
         let expected: Vec<_> = findings.iter().map(admin_json::Finding::from).collect();
         assert_eq!(rest["findings"], serde_json::json!(expected));
+        assert_eq!(rest["findings"][paused]["steps"][0]["action"], "resume_worker");
     }
+
+    let refused = server.rest("GET", "/users/admin", Some(user.as_str()), "").await.json;
+    assert_eq!(refused["reason"], "admins_only", "{refused}");
+    assert_eq!(refused["summary"], "only administrators may look at other users");
+
+    let key = server.admin_key.as_str();
+    let paused =
+        |report: v1::HealthReport| report.findings.into_iter().find(|one| one.code == "worker_paused");
+    let finding = admin_json::Finding::from(&paused(health(&server, key).await.unwrap()).unwrap());
+    let request: Vec<_> = finding.steps[0].request.as_ref().unwrap().split(' ').collect();
+    server.rest(request[0], request[1], Some(key), request[2]).await;
+    assert_eq!(paused(health(&server, key).await.unwrap()), None);
     server.stop().await;
 }
 

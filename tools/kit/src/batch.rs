@@ -49,17 +49,25 @@ pub struct Failure {
     pub exit: Exit,
     #[serde(skip)]
     pub hint: Option<String>,
+    #[serde(skip)]
+    pub advice: Option<Box<dfs_types::Advice>>,
 }
 
 impl Failure {
     pub fn new(path: impl Into<String>, error: CliError) -> Self {
-        let CliError { exit, code, message, hint } = error;
-        Self { path: path.into(), code, message, exit, hint }
+        let CliError { exit, code, message, hint, advice } = error;
+        Self { path: path.into(), code, message, exit, hint, advice }
     }
 
     /// The error of a command that had only this file.
     pub fn into_error(self) -> CliError {
-        CliError { exit: self.exit, code: self.code, message: self.message, hint: self.hint }
+        CliError {
+            exit: self.exit,
+            code: self.code,
+            message: self.message,
+            hint: self.hint,
+            advice: self.advice,
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{Advice, DfsError, ErrorCode};
 
 /// The code of the error when standard output was closed. It is not printed, because nobody would read it.
 pub const BROKEN_PIPE: &str = "broken_pipe";
@@ -54,19 +54,33 @@ pub struct CliError {
     pub code: &'static str,
     pub message: String,
     pub hint: Option<String>,
+    /// The reason and the remedy that a server has sent.
+    pub advice: Option<Box<Advice>>,
 }
 
 impl CliError {
     pub fn usage(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Usage, code: "usage", message: message.into(), hint: None }
+        Self { exit: Exit::Usage, code: "usage", message: message.into(), hint: None, advice: None }
     }
 
     pub fn failed(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Failed, code: "failed", message: message.into(), hint: None }
+        Self { exit: Exit::Failed, code: "failed", message: message.into(), hint: None, advice: None }
     }
 
     pub fn interrupted(message: impl Into<String>) -> Self {
-        Self { exit: Exit::Interrupted, code: "interrupted", message: message.into(), hint: None }
+        Self {
+            exit: Exit::Interrupted,
+            code: "interrupted",
+            message: message.into(),
+            hint: None,
+            advice: None,
+        }
+    }
+
+    /// As [`DfsError::reason`].
+    pub fn reason(&self) -> &str {
+        let reason = self.advice.as_ref().map(|advice| advice.reason.as_str());
+        reason.filter(|reason| !reason.is_empty()).unwrap_or(self.code)
     }
 
     pub fn with_hint(mut self, hint: impl Into<String>) -> Self {
@@ -89,7 +103,7 @@ impl CliError {
             std::io::ErrorKind::BrokenPipe => (Exit::Failed, BROKEN_PIPE),
             _ => (Exit::Failed, "io"),
         };
-        Self { exit, code, message: format!("{doing}: {error}"), hint: None }
+        Self { exit, code, message: format!("{doing}: {error}"), hint: None, advice: None }
     }
 }
 
@@ -108,7 +122,8 @@ impl std::error::Error for CliError {}
 impl From<DfsError> for CliError {
     fn from(error: DfsError) -> Self {
         let hint = hint(&error);
-        Self { exit: error.code.into(), code: error.code.as_str(), message: error.message, hint }
+        let advice = Some(error.advice()).filter(|advice| *advice != Advice::default()).map(Box::new);
+        Self { exit: error.code.into(), code: error.code.as_str(), message: error.message, hint, advice }
     }
 }
 
@@ -120,7 +135,8 @@ impl From<transport::TransportError> for CliError {
 
 /// What a person can do about an error, if its message does not say so.
 fn hint(error: &DfsError) -> Option<String> {
-    if error.has_advice {
+    // A hint for the code alone could contradict the remedy for this cause.
+    if error.has_advice || !error.advice().steps.is_empty() {
         return None;
     }
     let hint = match error.code {

@@ -37,9 +37,9 @@ async fn not_found(client: &Client, address: &Address, error: DfsError, instead:
     }
     let parent = address.key.rfind('/').map_or("", |slash| &address.key[..=slash]);
     let parent = format::printable(&format!("dfs://{}/{parent}", address.bucket));
-    let named = error.message.contains(&address.key);
-    let message = if named { error.message } else { format!("there is no file {shown}") };
-    CliError::from(DfsError::new(ErrorCode::NotFound, message)).with_hint(format!(
+    let reason = error.reason();
+    let message = if reason == "file_deleted" { error.message } else { format!("there is no file {shown}") };
+    CliError::from(DfsError::new(ErrorCode::NotFound, message).with_reason(&reason)).with_hint(format!(
         "`dfsctl ls {parent}` lists the files there; --deleted adds those that were deleted and are still kept"
     ))
 }

@@ -95,6 +95,7 @@ async fn find(client: &Client, named: &str) -> Result<v1::ServerCertificate, Cli
             code: "not_found",
             message: format!("the cluster knows no certificate that begins with {named}"),
             hint: Some("`dfsctl cluster certificates ls` lists them; you can also name its file".to_owned()),
+            advice: None,
         }),
     }
 }

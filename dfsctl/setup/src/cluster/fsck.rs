@@ -193,6 +193,7 @@ fn verdict(census: &Census, status: Option<&v1::ClusterStatusResponse>) -> Resul
                 code: "inconsistent",
                 message: format!("{} versions could not be checked", census.versions_unchecked),
                 hint: Some("`dfsctl explain inconsistent` says what to do".to_owned()),
+                advice: None,
             });
         }
         (0, 0) if waiting(status).is_empty() => return Ok(()),
@@ -211,7 +212,7 @@ fn verdict(census: &Census, status: Option<&v1::ClusterStatusResponse>) -> Resul
             format!("{lost} of {} files have a chunk without any copy on a live node", census.files),
         ),
     };
-    Err(CliError { exit, code, message, hint: Some(hint(status)) })
+    Err(CliError { exit, code, message, hint: Some(hint(status)), advice: None })
 }
 
 /// A line for each chunk server that lacks so many chunks that the cluster waits for an operator.

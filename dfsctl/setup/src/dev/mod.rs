@@ -88,13 +88,19 @@ pub async fn run(args: DevArgs, context: &Context) -> Result<(), CliError> {
 
 /// The state of the cluster does not allow the command.
 pub(crate) fn conflict(message: impl Into<String>) -> CliError {
-    CliError { exit: Exit::Conflict, code: "conflict", message: message.into(), hint: None }
+    CliError { exit: Exit::Conflict, code: "conflict", message: message.into(), hint: None, advice: None }
 }
 
 fn not_found(message: impl Into<String>) -> CliError {
-    CliError { exit: Exit::NotFound, code: "not_found", message: message.into(), hint: None }
+    CliError { exit: Exit::NotFound, code: "not_found", message: message.into(), hint: None, advice: None }
 }
 
 fn unavailable(message: impl Into<String>) -> CliError {
-    CliError { exit: Exit::Unavailable, code: "unavailable", message: message.into(), hint: None }
+    CliError {
+        exit: Exit::Unavailable,
+        code: "unavailable",
+        message: message.into(),
+        hint: None,
+        advice: None,
+    }
 }

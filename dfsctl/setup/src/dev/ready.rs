@@ -14,6 +14,8 @@ pub(super) enum Readiness {
     Ready,
     /// It answers, and says why it is not ready.
     NotReady(String),
+    /// The same, and only a command of the operator changes that.
+    WaitsForOperator(String),
     /// It does not answer.
     Silent(String),
 }
@@ -23,7 +25,9 @@ impl Readiness {
     pub fn reason(&self) -> Option<&str> {
         match self {
             Readiness::Ready => None,
-            Readiness::NotReady(reason) | Readiness::Silent(reason) => Some(reason),
+            Readiness::NotReady(reason) | Readiness::WaitsForOperator(reason) | Readiness::Silent(reason) => {
+                Some(reason)
+            }
         }
     }
 }
@@ -75,9 +79,15 @@ fn read_answer(answer: &Answer) -> Readiness {
     let json = text.find('{').zip(text.rfind('}')).and_then(|(from, to)| text.get(from..=to));
     let body: serde_json::Value = json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
     let reasons = body["reasons"].as_object().into_iter().flatten();
+    let waits = reasons.clone().any(|(component, _)| {
+        matches!(crate::readiness::code(&body, component), Some("member_waits" | "disk_changed"))
+    });
     let reasons: Vec<String> = reasons
         .filter_map(|(component, reason)| Some(format!("{component}: {}", reason.as_str()?)))
         .collect();
+    if waits {
+        return Readiness::WaitsForOperator(reasons.join(", "));
+    }
     Readiness::NotReady(if reasons.is_empty() { format!("answers {status}") } else { reasons.join(", ") })
 }
 
@@ -93,6 +103,8 @@ mod tests {
         assert_eq!(answer("200", "{}"), Readiness::Ready);
         let body = r#"{"status":"not_ready","reasons":{"raft":"no leader","state":"starting"}}"#;
         assert_eq!(answer("503", body), Readiness::NotReady("raft: no leader, state: starting".into()));
+        let body = r#"{"reasons":{"cluster":"any words"},"codes":{"cluster":"member_waits"}}"#;
+        assert_eq!(answer("503", body), Readiness::WaitsForOperator("cluster: any words".into()));
         assert_eq!(answer("404", "nothing"), Readiness::NotReady("answers 404".into()));
         assert_eq!(answer("503", "}{"), Readiness::NotReady("answers 503".into()));
         assert!(matches!(answer("", ""), Readiness::Silent(_)));

@@ -23,8 +23,6 @@ const END_PATIENCE: Duration = Duration::from_secs(15);
 /// How long a killed process may take to end. The kernel finishes its disk writes first, and some disks stand still for a while.
 const KILL_PATIENCE: Duration = Duration::from_secs(30);
 const READY_POLL: Duration = Duration::from_millis(100);
-/// Only an operator can make a server ready whose reason names one of these commands.
-const WAITS_FOR_OPERATOR: [&str; 2] = ["waits for `dfsctl cluster members add ", "`dfsctl node replace "];
 /// A server that was just added may give such a reason for a moment.
 const SETTLED: Duration = Duration::from_secs(2);
 /// After this time the reasons are shown too. A server that starts has reasons that pass and would only worry people.
@@ -147,7 +145,7 @@ pub(super) async fn wait_until_ready(
         if !waiting.is_empty() && Instant::now() >= ask_at {
             let ids: Vec<String> = waiting
                 .iter()
-                .filter(|(_, reason)| !waits_for_operator(reason))
+                .filter(|(_, state)| !waits_for_operator(state))
                 .map(|(id, _)| id.clone())
                 .collect();
             gone = removed(layout, plan, &ids).await;
@@ -157,7 +155,8 @@ pub(super) async fn wait_until_ready(
         if waiting.is_empty() {
             return Ok(gone);
         }
-        let about: Vec<String> = waiting.iter().map(|(id, reason)| format!("{id} ({reason})")).collect();
+        let about: Vec<String> =
+            waiting.iter().filter_map(|(id, state)| Some(format!("{id} ({})", state.reason()?))).collect();
         let about = about.join(", ");
         if Instant::now() >= deadline {
             let seconds = patience.as_secs();
@@ -175,22 +174,22 @@ pub(super) async fn wait_until_ready(
             tell(&now);
             told = now;
         }
-        if waiting.iter().all(|(_, reason)| waits_for_operator(reason)) && since.elapsed() >= SETTLED {
+        if waiting.iter().all(|(_, state)| waits_for_operator(state)) && since.elapsed() >= SETTLED {
             return Ok(gone);
         }
         sleep(READY_POLL).await;
     }
 }
 
-fn waits_for_operator(reason: &str) -> bool {
-    WAITS_FOR_OPERATOR.iter().any(|command| reason.contains(command))
+fn waits_for_operator(readiness: &Readiness) -> bool {
+    matches!(readiness, Readiness::WaitsForOperator(_))
 }
 
-async fn not_ready(prober: &Prober, plan: &Plan, live: &[Live]) -> Vec<(String, String)> {
+async fn not_ready(prober: &Prober, plan: &Plan, live: &[Live]) -> Vec<(String, Readiness)> {
     let servers = plan.servers.iter().filter(|server| live.iter().any(|live| live.id == server.id));
     let asked = servers.map(|server| async {
         let readiness = prober.ask(server).await;
-        Some((server.id.clone(), readiness.reason()?.to_owned()))
+        (readiness != Readiness::Ready).then(|| (server.id.clone(), readiness))
     });
     futures::future::join_all(asked).await.into_iter().flatten().collect()
 }

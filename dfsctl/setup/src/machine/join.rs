@@ -231,7 +231,7 @@ fn with_remedy(error: DfsError) -> CliError {
         "check that the cluster runs, that this machine reaches it, and that the clocks are right; then give the same command again"
     } else if error.code == dfs_client::ErrorCode::FailedPrecondition {
         "the token is not spent: mend that or leave the disk out, and give the command again"
-    } else if error.message.contains("used already") {
+    } else if error.reason() == "join_token_spent" {
         "if that was this machine, name the same roles and as many disks as then. If it is none of yours, the token was stolen: \
          see docs/operations/joining.md"
     } else {

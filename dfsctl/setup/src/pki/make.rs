@@ -202,6 +202,7 @@ pub(super) fn is_there(path: &Path, hint: &str) -> CliError {
         code: "already_exists",
         message: format!("{} exists already", path.display()),
         hint: Some(hint.to_owned()),
+        advice: None,
     }
 }
 
@@ -211,6 +212,7 @@ pub(super) fn no_authority(folder: &Folder) -> CliError {
         code: "not_found",
         message: format!("there is no authority in {}", folder.root().display()),
         hint: Some("`dfsctl pki init` makes the authority of a new cluster; that of an old one is in the folder where it was made".into()),
+        advice: None,
     }
 }
 

@@ -1,7 +1,7 @@
 //! Two bounds that no role, permission or policy lifts: an open import reserves the files of its bucket for one credential,
 //! and a credential with a key prefix reaches nothing outside of it.
 
-use dfs_types::DfsError;
+use dfs_types::{DfsError, Step};
 
 use super::{AccessRequest, Viewer, denied};
 
@@ -16,7 +16,9 @@ fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
     let is_importer = import.credential_id.as_ref() == viewer.credential().as_bytes() && !viewer.has_ticket();
     (called.is_of_file() && !called.reads() && !is_importer).then(|| {
         let name = &target.bucket.name;
-        denied(format!("bucket {name:?} is being imported, and is read-only until `dfsctl import finish`"))
+        denied(format!("bucket {name:?} is being imported, and is read-only"))
+            .with_reason("import_open")
+            .with_remedy(" until `dfsctl import finish`", [Step::new("finish_import", &[name])])
     })
 }
 

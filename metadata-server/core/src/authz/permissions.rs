@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
-use dfs_types::{Action, Actions, BucketId, DfsError};
+use dfs_types::{Action, Actions, BucketId, DfsError, Step};
 
 use super::rights::{self, Operation};
 use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied, folders};
@@ -260,13 +260,17 @@ fn refusal(
         }
         RequiredRight::Versions => ("see older versions and deleted files", "edit"),
     };
+    let refusal = format!("{} may not {doing} in bucket {:?}", viewer.row().name, bucket.name);
     let why = if !needed.is_in(viewer.most(bucket)) {
         "the role or the credential does not allow it".to_owned()
     } else if in_folder != Actions::NONE {
         format!("this folder is shared only to {}: ask the bucket's owner", in_folder.name())
     } else {
         let with = if viewer.is_stranger() { EVERYONE_NAME } else { &viewer.row().name };
-        format!("its owner can allow it with `dfsctl bucket share {} {with} --{share}`", bucket.name)
+        let remedy =
+            format!(": its owner can allow it with `dfsctl bucket share {} {with} --{share}`", bucket.name);
+        let step = Step::new("share_bucket", &[&bucket.name, with, share]);
+        return Ok(denied(refusal).with_reason("not_shared").with_remedy(remedy, [step]));
     };
-    Ok(denied(format!("{} may not {doing} in bucket {:?}: {why}", viewer.row().name, bucket.name)))
+    Ok(denied(format!("{refusal}: {why}")))
 }

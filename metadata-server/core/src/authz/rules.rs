@@ -3,7 +3,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::{ListedRight, ObjectOwnership};
-use dfs_types::{Actions, DfsError, PrincipalId};
+use dfs_types::{Actions, DfsError, PrincipalId, Step};
 
 use super::permissions::bucket_id;
 use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, policies};
@@ -42,12 +42,13 @@ impl Rules {
     }
 
     /// Adds the way out to a refusal that may be due to a missing TLS. Behind a proxy the caller cannot see that.
-    pub(super) fn explain(&self, viewer: &Viewer, mut refusal: DfsError) -> DfsError {
+    pub(super) fn explain(&self, viewer: &Viewer, refusal: DfsError) -> DfsError {
         let mut conditions = self.statements().flat_map(|one| &one.conditions);
         if viewer.facts().plain_http && conditions.any(|one| one.fact == policies::SECURE_TRANSPORT) {
-            refusal.message.push_str(
+            return refusal.with_remedy(
                 "; aws:SecureTransport is false for this request: use https. A proxy that ends TLS must send \
                  X-Forwarded-Proto: https and be in the gateway's trusted_proxies",
+                [Step::new("use_https", &[])],
             );
         }
         refusal

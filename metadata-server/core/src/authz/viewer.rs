@@ -6,7 +6,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
-use dfs_types::{Action, Actions, CredentialId, DfsError, ErrorCode, PrincipalId};
+use dfs_types::{Action, Actions, CredentialId, DfsError, ErrorCode, PrincipalId, Step};
 
 use super::given::Given;
 use super::tags::TagReader;
@@ -92,11 +92,10 @@ impl Viewer {
             return Err(DfsError::new(ErrorCode::PermissionDenied, message));
         }
         if is_paused {
-            let message = format!(
-                "the keys of {} are paused after 30 days without a login: run `dfsctl login --sso`",
-                principal.name
-            );
-            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+            let message = format!("the keys of {} are paused after 30 days without a login", principal.name);
+            let remedy = ": run `dfsctl login --sso`";
+            let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("keys_paused");
+            return Err(error.with_remedy(remedy, [Step::new("log_in", &[])]));
         }
         Ok(Self { kind, restriction, ..Self::new(principal, id, credential) })
     }

@@ -5,7 +5,7 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_GROUPS, SESSION_MS};
-use dfs_types::{CredentialId, ErrorCode, PrincipalId};
+use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, Step};
 
 use super::begin_session;
 use super::ctx::{Ctx, Fault, OpResult, refuse};
@@ -93,10 +93,9 @@ fn denied<T>(message: String) -> Result<T, Fault> {
 }
 
 fn needs_link<T>(c: &v1::ApplyClaims, why: &str) -> Result<T, Fault> {
-    denied(format!(
-        "{why}: an administrator can link the subject {:?} to a user with `dfsctl user link`",
-        c.subject
-    ))
+    let message = format!("{why}: an administrator can link the subject {:?} to a user", c.subject);
+    let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("identity_not_linked");
+    Err(error.with_remedy(" with `dfsctl user link`", [Step::new("link_identity", &[&c.subject])]).into())
 }
 
 fn identity(c: &v1::ApplyClaims) -> v1::OidcIdentity {

@@ -1,7 +1,7 @@
 //! ApproveJoin: enrolls the servers of a join that waits. The leader has checked that the operator has the master key.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::revoke_certificate;
@@ -28,16 +28,19 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ApproveJoin) -> OpResult {
     };
     // The new member would get a file that is about to be replaced.
     if query::master_key(ctx.kv())?.is_some_and(|rotation| rotation.done_position == 0) {
-        let message = "the master key is being rotated: approve the join when `dfsctl key status` says that this is done";
-        return refuse(ErrorCode::FailedPrecondition, message);
+        let message = "the master key is being rotated";
+        let remedy = ": approve the join when `dfsctl key status` says that this is done";
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("key_rotation_running");
+        return Err(error.with_remedy(remedy, [Step::new("wait", &[])]).into());
     }
     if token.admitted {
         return Ok(v1::CommandResult::default());
     }
     if c.certificates.is_empty() && query::issuer(ctx.kv())?.is_none() {
-        let message =
-            "the cluster has no issuing CA: answer the join with `dfsctl pki sign`, where the root's key is";
-        return refuse(ErrorCode::FailedPrecondition, message);
+        let message = "the cluster has no issuing CA";
+        let remedy = ": answer the join with `dfsctl pki sign`, where the root's key is";
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("no_issuer");
+        return Err(error.with_remedy(remedy, [Step::new("manual", &[])]).into());
     }
     token.certificates.clone_from(&c.certificates);
     revoke_replaced_keys(ctx, &token)?;

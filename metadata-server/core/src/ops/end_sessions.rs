@@ -1,9 +1,9 @@
 //! EndSessions: the caller logs out, here or everywhere. Each member refuses the tokens from this command on.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
-use super::ctx::{Ctx, OpResult, refuse};
+use super::ctx::{Ctx, OpResult};
 use crate::rights::Operation;
 use crate::rules::forms::Check;
 use crate::rules::{credentials, identities, links};
@@ -28,8 +28,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::EndSessions) -> OpResult {
         }
         (false, Some(own)) => vec![own],
         (false, None) => {
-            let message = "you use an API key, which has no session: `dfsctl apikey revoke` ends the key";
-            return refuse(ErrorCode::FailedPrecondition, message);
+            let message = "you use an API key, which has no session";
+            let remedy = ": `dfsctl apikey revoke` ends the key";
+            let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("no_session");
+            return Err(error.with_remedy(remedy, [Step::new("revoke_key", &[])]).into());
         }
     };
     for id in &ended {

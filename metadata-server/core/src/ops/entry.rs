@@ -200,7 +200,14 @@ fn attempt(
         if !fingerprint.is_empty() && !requests::keeps_fingerprints(features::level(tx)?) {
             fingerprint.clear();
         }
-        let row = v1::RequestRow { position, result: Some(result.clone()), fingerprint };
+        let mut stored = result.clone();
+        // The row is part of the state's hash, and members of release 0.10 write it without advice.
+        if let Some(error) = &mut stored.error
+            && features::level(tx)? < features::RELEASE_0_11
+        {
+            error.advice = None;
+        }
+        let row = v1::RequestRow { position, result: Some(stored), fingerprint };
         writes.put(Space::State, rows::key_bytes::<Requests>(&key), rows::encode(&row));
         let index = (position, key.0, key.1);
         writes.put(Space::State, rows::key_bytes::<RequestsByPosition>(&index), rows::encode(&()));
@@ -216,7 +223,29 @@ mod tests {
     use super::*;
     use crate::kv::{KvError, KvPair, MemoryKv};
     use crate::rows::Kind;
-    use crate::testing::World;
+    use crate::testing::{World, bucket, fresh, put_inline, share};
+
+    /// Otherwise the hashes of old and new members would differ during an upgrade.
+    #[test]
+    fn a_refusal_is_stored_with_advice_only_from_level_11() {
+        for level in [features::RELEASE_0_10, features::RELEASE_0_11] {
+            let mut world = World::at_level(level);
+            let (ann, bob) = (world.user("ann"), world.user("bob"));
+            let id = world.ok(ann, bucket("team", 1, 0)).created_id;
+            world.ok(ann, share("team", bob, dfs_types::Actions::READ));
+            let command = v1::Command {
+                principal_id: bob.to_vec().into(),
+                request_id: fresh(),
+                seen_position: world.position(),
+                kind: Some(put_inline(&id, "a", b"1")),
+                ..Default::default()
+            };
+            assert_eq!(world.command(command.clone()).error.unwrap().advice.unwrap().reason, "not_shared");
+            let stored = world.command(command).error.unwrap();
+            assert_eq!(stored.advice.is_some(), level == features::RELEASE_0_11);
+            assert_eq!(DfsError::from(stored).advice().steps[0].action, "share_bucket");
+        }
+    }
 
     /// The state of a member on whose disk the rows of users are damaged.
     struct WithoutUsers(MemoryKv);

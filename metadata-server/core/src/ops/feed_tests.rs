@@ -29,7 +29,12 @@ fn page(
     limit: usize,
 ) -> Result<FeedPage, ErrorCode> {
     let feed = query::change_feed(&world.kv, &world.viewer(user), "photos", prefix);
-    feed.and_then(|feed| feed.page(&world.kv, Some(after), limit)).map_err(|error| error.code)
+    feed.and_then(|feed| feed.page(&world.kv, Some(after), limit)).map_err(|error| {
+        // A mirror tells a rollback by the reason, so it must be the one that is inferred for release 0.10.
+        let older = v1::ErrorDetail { advice: None, ..(&error).into() };
+        assert_eq!(error.reason(), dfs_types::DfsError::from(older).reason());
+        error.code
+    })
 }
 
 fn changes(world: &World, user: PrincipalId, prefix: &str, after: u64) -> Result<Vec<String>, ErrorCode> {

@@ -4,7 +4,7 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
-use dfs_types::{CredentialId, ErrorCode};
+use dfs_types::{CredentialId, DfsError, ErrorCode, Step};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
@@ -38,8 +38,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::LinkIdentity) -> OpResult {
         Some(row) if row.principal_id == c.principal_id => return Ok(v1::CommandResult::default()),
         Some(row) => {
             let other = principals::find(ctx, &row.principal_id)?.1.name;
-            let message = format!("{other} has this identity: run `dfsctl user unlink {other}` first");
-            return refuse(ErrorCode::AlreadyExists, message);
+            let message = format!("{other} has this identity");
+            let remedy = format!(": run `dfsctl user unlink {other}` first");
+            let error = DfsError::new(ErrorCode::AlreadyExists, message).with_reason("identity_taken");
+            return Err(error.with_remedy(remedy, [Step::new("unlink_identity", &[&other])]).into());
         }
         None => {}
     }

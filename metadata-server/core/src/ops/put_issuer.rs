@@ -1,9 +1,9 @@
 //! PutIssuer: the cluster signs with this CA from now on. Certificates of the one before count until it is revoked.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
-use super::ctx::{Ctx, OpResult, refuse};
+use super::ctx::{Ctx, OpResult};
 use crate::query;
 use crate::rights::Operation;
 use crate::rows::enrollment::Issuer;
@@ -28,10 +28,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutIssuer) -> OpResult {
     let mut former: Vec<_> = old.former.into_iter().chain(old.current).collect();
     former.retain(|one| Some(one) != c.issuer.as_ref() && !query::is_revoked(&revoked, &one.fingerprint));
     if former.len() > MAX_FORMER_ISSUERS {
-        let message = format!(
-            "{MAX_FORMER_ISSUERS} former issuing CAs are not revoked yet: `dfsctl cluster check` names them"
-        );
-        return refuse(ErrorCode::LimitExceeded, message);
+        let message = format!("{MAX_FORMER_ISSUERS} former issuing CAs are not revoked yet");
+        let remedy = ": `dfsctl cluster check` names them";
+        let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("too_many_issuers");
+        return Err(error.with_remedy(remedy, [Step::new("manual", &[])]).into());
     }
     let v1::PutIssuer { issuer: current, certificate_pem, wrapped_key, root_pem } = c.clone();
     ctx.put::<Issuer>(&Field, &v1::IssuerRow { current, certificate_pem, wrapped_key, root_pem, former });

@@ -2,7 +2,7 @@
 
 use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS, token_id};
 use dfs_proto::v1::{self, ServerRole};
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::query;
@@ -68,10 +68,10 @@ fn evict(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
     let finished =
         tokens.iter().filter(|token| token.admitted || (token.claim.is_none() && token.has_expired(now)));
     let Some(oldest) = finished.min_by_key(|token| token.expires.map(|end| end.cluster_ms)) else {
-        let message = format!(
-            "{MAX_JOIN_TOKENS} join tokens are open already: use them, or `dfsctl cluster token rm` some"
-        );
-        return refuse(ErrorCode::LimitExceeded, message);
+        let message = format!("{MAX_JOIN_TOKENS} join tokens are open already");
+        let remedy = ": use them, or `dfsctl cluster token rm` some";
+        let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("too_many_join_tokens");
+        return Err(error.with_remedy(remedy, [Step::new("manual", &[])]).into());
     };
     ctx.delete::<JoinTokens>(&oldest.id());
     Ok(())

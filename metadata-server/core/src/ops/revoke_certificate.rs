@@ -1,8 +1,8 @@
 //! RevokeCertificate: servers refuse a certificate that was stolen, although it has not expired.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
 use dfs_types::limits::MAX_REVOKED_CERTIFICATES;
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
@@ -27,9 +27,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCertificate) -> OpResult {
     let mut certificate = c.certificate.clone().unwrap_or_default();
     let issuer = query::issuer(ctx.kv())?.and_then(|row| row.current);
     if issuer.is_some_and(|issuer| issuer.fingerprint == certificate.fingerprint) {
-        let message =
-            "the cluster signs with this issuing CA: replace it first, with `dfsctl pki rotate-issuer`";
-        return refuse(ErrorCode::FailedPrecondition, message);
+        let message = "the cluster signs with this issuing CA";
+        let remedy = ": replace it first, with `dfsctl pki rotate-issuer`";
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("issuer_in_use");
+        return Err(error.with_remedy(remedy, [Step::new("manual", &[])]).into());
     }
     // An enrolled key can renew after any expiry, so its revocation must never be evicted. If a row cannot be read, that is
     // assumed too.

@@ -5,7 +5,7 @@
 //! every join of a cluster without an issuing CA, and one that takes over the name of another key.
 
 use dfs_proto::v1::{self, ServerRole};
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::query;
@@ -27,10 +27,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SpendJoinToken) -> OpResult {
     match &token.claim {
         Some(first) if first.has_same_keys(&claim) => return Ok(v1::CommandResult::default()),
         Some(first) => {
-            return refuse(
-                ErrorCode::PermissionDenied,
-                format!("the join token was used already, from {}", first.address),
-            );
+            let message = format!("the join token was used already, from {}", first.address);
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message)
+                .with_reason("join_token_spent")
+                .into());
         }
         None if token.has_expired(enrollment::now(ctx)) => {
             return refuse(ErrorCode::PermissionDenied, "the join token has expired");

@@ -1,7 +1,7 @@
 //! TrustNode: an operator takes the mark off a node that has failed a proof of possession.
 
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
@@ -20,11 +20,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::TrustNode) -> OpResult {
     };
     // Otherwise the next inventory would take the node's word for the copies that it has lost.
     if node.distrusted && node.proved_ms == 0 {
-        let message = format!(
-            "not all copies on node {0} are challenged yet: try again when `dfsctl node show {0}` has a new last_proof",
-            c.node_id
-        );
-        return refuse(ErrorCode::FailedPrecondition, message);
+        let name = &c.node_id;
+        let message = format!("not all copies on node {name} are challenged yet");
+        let remedy = format!(": try again when `dfsctl node show {name}` has a new last_proof");
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("proof_pending");
+        return Err(error.with_remedy(remedy, [Step::new("wait", &[])]).into());
     }
     ctx.put_node(&v1::NodeRow { distrusted: false, ..node });
     Ok(v1::CommandResult::default())

@@ -51,7 +51,8 @@ pub fn must_be_certifiable(
     server: &v1::EnrolledServer,
 ) -> Result<(), DfsError> {
     let refuse = |why| {
-        Err(DfsError::new(ErrorCode::PermissionDenied, format!("{} gets no certificate: {why}", server.name)))
+        Err(DfsError::new(ErrorCode::PermissionDenied, format!("{} gets no certificate: {why}", server.name))
+            .with_reason("server_retired"))
     };
     if is_revoked(revoked, &server.fingerprint) {
         return refuse("its key was revoked");

@@ -1,7 +1,7 @@
 //! Pages of a change feed, and the notification rules of buckets.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, DfsError, ErrorCode};
+use dfs_types::{BucketId, DfsError, ErrorCode, Step};
 
 use super::feed_retention::FEED_RETENTION_MS;
 use super::{ChangeFeed, applied, clock, cluster, recovered_at};
@@ -52,18 +52,16 @@ impl Authorized<ChangeFeed> {
         let (bucket, now) = (self.listing.bucket_id, applied(kv)?.0);
         let row = feed(kv, bucket)?;
         let mut page = FeedPage { entries: Vec::new(), cursor: after.unwrap_or(now), more: true };
-        let expired = floors(kv, &row, self.visible_after)?
-            .into_iter()
-            .find(|(floor, _)| page.cursor < *floor)
-            .map(|(_, why)| why);
-        if let Some(why) =
-            expired.or((page.cursor > now).then_some("this cluster has not reached that position"))
-        {
-            let message = format!(
-                "cursor {} is not valid, because {why}: take a new cursor, then list the files again",
-                page.cursor
-            );
-            return Err(DfsError::new(ErrorCode::CursorExpired, message));
+        let expired =
+            floors(kv, &row, self.visible_after)?.into_iter().find(|(floor, ..)| page.cursor < *floor);
+        let ahead = (now, "position_not_reached", "this cluster has not reached that position");
+        if let Some((_, reason, why)) = expired.or((page.cursor > now).then_some(ahead)) {
+            let message = format!("cursor {} is not valid, because {why}", page.cursor);
+            let error = DfsError::new(ErrorCode::CursorExpired, message).with_reason(reason);
+            return Err(error.with_remedy(
+                ": take a new cursor, then list the files again",
+                [Step::new("list_again", &[])],
+            ));
         }
         let (mut found, mut scanned) = (0, 0);
         while page.cursor < row.newest {
@@ -100,24 +98,32 @@ impl Authorized<ChangeFeed> {
     }
 }
 
-/// Positions before which a cursor is expired, each with the reason.
+/// Positions before which a cursor is expired, each with the reason and its wording.
 fn floors(
     kv: &dyn KvRead,
     row: &v1::FeedRow,
     visible_after: u64,
-) -> Result<[(u64, &'static str); 5], DfsError> {
+) -> Result<[(u64, &'static str, &'static str); 5], DfsError> {
     Ok([
-        (cluster(kv)?.map_or(0, |cluster| cluster.feeds_since), "the cluster had no change feeds then"),
-        (row.start, "the bucket's feed begins later"),
-        (recovered_at(kv)?, "the cluster was recovered from an older state since"),
-        (row.trimmed, "changes that old are not kept"),
-        (visible_after, "your access to the bucket has changed since, and you may not see its history"),
+        (
+            cluster(kv)?.map_or(0, |cluster| cluster.feeds_since),
+            "feed_begins_later",
+            "the cluster had no change feeds then",
+        ),
+        (row.start, "feed_begins_later", "the bucket's feed begins later"),
+        (recovered_at(kv)?, "cluster_recovered", "the cluster was recovered from an older state since"),
+        (row.trimmed, "feed_trimmed", "changes that old are not kept"),
+        (
+            visible_after,
+            "feed_access_changed",
+            "your access to the bucket has changed since, and you may not see its history",
+        ),
     ])
 }
 
 /// The oldest cursor behind which no change is missing.
 pub fn oldest_cursor(kv: &dyn KvRead, row: &v1::FeedRow) -> Result<u64, DfsError> {
-    Ok(floors(kv, row, 0)?.into_iter().fold(0, |oldest, (floor, _)| oldest.max(floor)))
+    Ok(floors(kv, row, 0)?.into_iter().fold(0, |oldest, (floor, ..)| oldest.max(floor)))
 }
 
 pub fn feed(kv: &dyn KvRead, bucket: BucketId) -> Result<v1::FeedRow, DfsError> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_LIST_ROWS_EXAMINED};
-use dfs_types::{BucketId, DfsError, ErrorCode, FileId, PrincipalId};
+use dfs_types::{BucketId, DfsError, ErrorCode, FileId, PrincipalId, Step};
 
 use crate::authz::Authorized;
 use crate::kv::KvRead;
@@ -62,10 +62,10 @@ pub fn may_begin_multipart(
     if has < most {
         return Ok(());
     }
-    let message = format!(
-        "a user can have {most} open multipart uploads, and {whose}: complete or end some (`dfsctl upload ls` lists them)"
-    );
-    Err(DfsError::new(ErrorCode::QuotaExceeded, message))
+    let message = format!("a user can have {most} open multipart uploads, and {whose}");
+    let remedy = ": complete or end some (`dfsctl upload ls` lists them)";
+    let error = DfsError::new(ErrorCode::QuotaExceeded, message).with_reason("too_many_uploads");
+    Err(error.with_remedy(remedy, [Step::new("end_uploads", &[])]))
 }
 
 /// Whether versions from before feature level 3, or buckets from before level 9, are still to be counted.

@@ -2,7 +2,7 @@
 
 use dfs_proto::join::MAX_DISKS;
 use dfs_proto::v1;
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::features::RELEASE_0_10;
 use super::forms::{self, Check, invalid};
@@ -103,10 +103,10 @@ pub(crate) fn must_be_replaceable(ctx: &Ctx<'_>, server: &v1::EnrolledServer) ->
 
 pub(crate) fn must_have_space(ctx: &Ctx<'_>, servers: usize) -> Result<(), Fault> {
     if query::enrolled_servers(ctx.kv())?.len() + servers > MAX_ENROLLED_SERVERS {
-        let message = format!(
-            "a cluster enrolls at most {MAX_ENROLLED_SERVERS} servers: use `dfsctl pki issue` for more"
-        );
-        return refuse(ErrorCode::LimitExceeded, message);
+        let message = format!("a cluster enrolls at most {MAX_ENROLLED_SERVERS} servers");
+        let remedy = ": use `dfsctl pki issue` for more";
+        let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("too_many_servers");
+        return Err(error.with_remedy(remedy, [Step::new("manual", &[])]).into());
     }
     Ok(())
 }

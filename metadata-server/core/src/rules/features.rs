@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{Actions, DfsError, ErrorCode};
+use dfs_types::{Actions, DfsError, ErrorCode, Step};
 
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
@@ -116,13 +116,10 @@ fn permitted(introduced: u32, level: u32) -> Result<(), DfsError> {
     if introduced <= level {
         return Ok(());
     }
-    Err(DfsError::new(
-        ErrorCode::FailedPrecondition,
-        format!(
-            "this needs feature level {introduced}, the cluster is at {level}: upgrade all metadata servers, \
-             then `dfsctl cluster feature-level raise`"
-        ),
-    ))
+    let message = format!("this needs feature level {introduced}, the cluster is at {level}");
+    let remedy = ": upgrade all metadata servers, then `dfsctl cluster feature-level raise`";
+    let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
+    Err(error.with_remedy(remedy, [Step::new("raise_feature_level", &[])]))
 }
 
 #[cfg(test)]

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CREDENTIALS;
-use dfs_types::{CredentialId, ErrorCode, PrincipalId};
+use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, Step};
 
 use super::forms::{Check, invalid};
 use super::{credentials, features, principals};
@@ -164,8 +164,7 @@ pub(crate) fn require_fresh_login(ctx: &Ctx<'_>) -> Result<(), Fault> {
     if is_before(&ctx.clock, session.and_then(|session| session.fresh_until)) {
         return Ok(());
     }
-    let message = "a new key needs a login at your provider within the last five minutes: \
-                   run `dfsctl login --sso --reauthenticate` first";
+    let message = "a new key needs a login at your provider within the last five minutes";
     // A refusal is stored, so its text belongs to a feature level.
     let more = if ctx.feature_level()? >= features::RELEASE_0_10 {
         ". If the provider then asks for no password, use a private browser window. If its tokens have no auth_time, \
@@ -173,7 +172,9 @@ pub(crate) fn require_fresh_login(ctx: &Ctx<'_>) -> Result<(), Fault> {
     } else {
         ""
     };
-    refuse(ErrorCode::PermissionDenied, format!("{message}{more}"))
+    let remedy = format!(": run `dfsctl login --sso --reauthenticate` first{more}");
+    let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("login_too_old");
+    Err(error.with_remedy(remedy, [Step::new("reauthenticate", &[])]).into())
 }
 
 /// How long a key of a federated user lives. 0 asks for the longest time.

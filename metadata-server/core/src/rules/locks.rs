@@ -21,7 +21,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::{LockMode, Versioning};
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_LOCK_DAYS, MAX_LOCK_YEARS, MAX_RETENTION_MS};
-use dfs_types::{ErrorCode, FileId};
+use dfs_types::{DfsError, ErrorCode, FileId, Step};
 
 use super::buckets;
 use super::clocks::{DAY_MS, both_passed, in_cluster_time, today};
@@ -32,7 +32,12 @@ use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows;
 use crate::rows::versions::{Newest, Versions};
 
-const NO_LOCKS: &str = "the bucket has no locks: `dfsctl bucket set BUCKET --lock on` allows them";
+fn no_locks() -> Fault {
+    DfsError::new(ErrorCode::FailedPrecondition, "the bucket has no locks")
+        .with_reason("locks_off")
+        .with_remedy(": `dfsctl bucket set BUCKET --lock on` allows them", [Step::new("allow_locks", &[])])
+        .into()
+}
 
 /// Whether a bucket can have this rule, which says how its new versions are locked.
 pub(crate) fn check_rule(rule: Option<&v1::ObjectLock>) -> Check {
@@ -98,7 +103,7 @@ pub(crate) fn wanted(
     let Some(wanted) = lock else { return Ok(None) };
     needs_0_5(ctx)?;
     if file.bucket.object_lock.is_none() {
-        return refuse(ErrorCode::FailedPrecondition, NO_LOCKS);
+        return Err(no_locks());
     }
     if ctx.is_stranger() {
         return refuse(ErrorCode::PermissionDenied, "without a credential nobody can lock a version");
@@ -139,7 +144,7 @@ pub(crate) fn change(
     c: &v1::SetLock,
 ) -> Result<(), Fault> {
     if file.bucket.object_lock.is_none() {
-        return refuse(ErrorCode::FailedPrecondition, NO_LOCKS);
+        return Err(no_locks());
     }
     let mut lock = row.lock.unwrap_or_default();
     if let Some(wanted) = c.retention {
@@ -237,9 +242,10 @@ fn lift(ctx: &Ctx<'_>, file: Target<'_>, retention: &v1::Retention, bypass: bool
         );
     }
     if !bypass {
-        let message = "this version is locked: those who manage the bucket can lift the lock (dfsctl --bypass, or the header \
-             x-amz-bypass-governance-retention)";
-        return refuse(ErrorCode::PermissionDenied, message);
+        let message = "this version is locked: those who manage the bucket can lift the lock";
+        let remedy = " (dfsctl --bypass, or the header x-amz-bypass-governance-retention)";
+        let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("version_locked");
+        return Err(error.with_remedy(remedy, [Step::new("bypass_lock", &[])]).into());
     }
     must_be_allowed(ctx, file, S3Action::BypassGovernanceRetention)
 }

@@ -5,7 +5,7 @@ use dfs_types::limits::{
     GIB, KIB, MAX_ACCOUNT_BYTES, MAX_PUBLICATIONS_OF_OWNER, MAX_PUBLICATIONS_PER_FILE,
     MAX_PUBLISHED_BYTES_OF_OWNER, MIB,
 };
-use dfs_types::{ErrorCode, PrincipalId};
+use dfs_types::{DfsError, ErrorCode, PrincipalId, Step};
 
 use super::allowances;
 use super::features::RELEASE_0_9;
@@ -101,19 +101,23 @@ pub(super) fn check(
     // These name no figure of what is stored, so all who may write get them.
     match (part, over) {
         (Part::Uploads, Over::Files { .. }) => {
-            let message = format!(
-                "the quota of {who} allows no more open uploads and parts: complete or abort some (`dfsctl upload ls` \
-                 lists multipart uploads, others end after a day), or ask an administrator for more (dfsctl quota set \
-                 {option} --files N)"
+            let message = format!("the quota of {who} allows no more open uploads and parts");
+            let remedy = format!(
+                ": complete or abort some (`dfsctl upload ls` lists multipart uploads, others end after a day), or \
+             ask an administrator for more (dfsctl quota set {option} --files N)"
             );
-            return refuse(ErrorCode::QuotaExceeded, message);
+            let error = DfsError::new(ErrorCode::QuotaExceeded, message).with_reason("too_many_uploads");
+            return Err(error
+                .with_remedy(remedy, [Step::new("end_uploads", &[]), Step::new("raise_quota", &[])])
+                .into());
         }
         (Part::Buckets, Over::Files { limit, .. }) => {
             let message = format!(
-                "the quota of {who} allows {limit} buckets: delete one, or ask an administrator for more (dfsctl quota \
-                 set {option} --files N)"
+                "the quota of {who} allows {limit} buckets: delete one, or ask an administrator for more"
             );
-            return refuse(ErrorCode::QuotaExceeded, message);
+            let remedy = format!(" (dfsctl quota set {option} --files N)");
+            let error = DfsError::new(ErrorCode::QuotaExceeded, message).with_reason("too_many_buckets");
+            return Err(error.with_remedy(remedy, [Step::new("raise_quota", &[])]).into());
         }
         _ => {}
     }
@@ -142,18 +146,22 @@ pub(super) fn check(
         ),
         Part::Protected => format!(
             "{who} may keep {limit} of what was deleted or replaced by those who may not delete older versions, has \
-             {has}, and this needs {more} more: delete older versions, or ask an administrator for more room (dfsctl \
-             quota set {option} --{measure} N)"
+             {has}, and this needs {more} more: delete older versions, or ask an administrator for more room"
         ),
         Part::Published => format!(
             "the publications of {who} may have {limit}, have {has}, and this needs {more} more: unpublish something"
         ),
         Part::Stored | Part::Kept | Part::Buckets => format!(
             "{who} may have {limit}, has {has}, and this needs {more} more: delete files, or ask an administrator for \
-             more room (dfsctl quota set {option} --{measure} N)"
+             more room"
         ),
     };
-    refuse(ErrorCode::QuotaExceeded, message)
+    if matches!(part, Part::Uploads | Part::Multiparts | Part::Published) {
+        return refuse(ErrorCode::QuotaExceeded, message);
+    }
+    let remedy = format!(" (dfsctl quota set {option} --{measure} N)");
+    let error = DfsError::new(ErrorCode::QuotaExceeded, message);
+    Err(error.with_remedy(remedy, [Step::new("raise_quota", &[])]).into())
 }
 
 /// Refuses an upload whose chunks are so small that their rows outweigh them, if the account has a quota of bytes.
@@ -178,10 +186,12 @@ pub(super) fn check_link_tombstones(row: &v1::UsageRow) -> Result<(), Fault> {
         return Ok(());
     }
     let message = format!(
-        "the URLs of removed share links stay reserved, and your quota allows {most} of them: ask an administrator for \
-         more (dfsctl quota set --user NAME --files N)"
+        "the URLs of removed share links stay reserved, and your quota allows {most} of them: ask an \
+             administrator for more"
     );
-    refuse(ErrorCode::QuotaExceeded, message)
+    let remedy = " (dfsctl quota set --user NAME --files N)";
+    let error = DfsError::new(ErrorCode::QuotaExceeded, message).with_reason("too_many_links");
+    Err(error.with_remedy(remedy, [Step::new("raise_quota", &[])]).into())
 }
 
 /// `1.50 GiB (1610612736 bytes)`

@@ -1,7 +1,7 @@
 //! When another data directory may take a node's name.
 
 use dfs_proto::v1;
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{DfsError, ErrorCode, Step};
 
 use super::features::RELEASE_0_3;
 
@@ -15,12 +15,14 @@ pub fn may_be_replaced(node: &v1::NodeRow, chunks: u64) -> Result<(), DfsError> 
         return Ok(());
     }
     let name = &node.node_id;
-    Err(DfsError::new(
-        ErrorCode::NodeConflict,
-        format!(
-            "the cluster has {chunks} chunks on another data directory of node {name}: mount that disk and start the \
-             server again; if it is lost for good, run `dfsctl node replace {name}`"
-        ),
+    let message = format!("the cluster has {chunks} chunks on another data directory of node {name}");
+    let remedy = format!(
+        ": mount that disk and start the server again; if it is lost for good, run `dfsctl node replace {name}`"
+    );
+    let error = DfsError::new(ErrorCode::NodeConflict, message).with_reason("disk_changed");
+    Err(error.with_remedy(
+        remedy,
+        [Step::new("mount_disk", &[name]), Step::new("replace_node", &[name]).only_if("disk_lost")],
     ))
 }
 
@@ -34,11 +36,11 @@ pub fn may_return(node: &v1::NodeRow, feature_level: u32) -> Result<(), DfsError
         return Ok(());
     }
     let name = &node.node_id;
-    Err(DfsError::new(
-        ErrorCode::NodeConflict,
-        format!(
-            "node {name} was removed from the cluster: if this is a server of yours, run `dfsctl node allow {name}`; \
-             if not, revoke its certificate with `dfsctl cluster certificates revoke`"
-        ),
-    ))
+    let message = format!("node {name} was removed from the cluster");
+    let remedy = format!(
+        ": if this is a server of yours, run `dfsctl node allow {name}`; if not, revoke its certificate with \
+             `dfsctl cluster certificates revoke`"
+    );
+    let error = DfsError::new(ErrorCode::NodeConflict, message).with_reason("node_removed");
+    Err(error.with_remedy(remedy, [Step::new("allow_node", &[name]).only_if("own_server")]))
 }

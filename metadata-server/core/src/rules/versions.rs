@@ -43,7 +43,8 @@ pub(crate) fn check_version(head: Option<&v1::HeadRow>, expected: Option<u64>) -
                 (_, 0) => format!("expected version {expected}, but there is no file"),
                 _ => format!("expected version {expected}, the current one is {current}"),
             };
-            Err(DfsError::new(ErrorCode::VersionMismatch, message))
+            let error = DfsError::new(ErrorCode::VersionMismatch, message);
+            Err(if expected == 0 { error.with_reason("key_taken") } else { error })
         }
         _ => Ok(()),
     }

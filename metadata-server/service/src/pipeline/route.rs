@@ -130,6 +130,8 @@ impl Operations {
         };
         let mut encoded: Option<Bytes> = None;
         loop {
+            self.parts.consensus.ensure_not_hung()?;
+            self.parts.consensus.ensure_not_apart()?;
             let answer = if self.leads() {
                 self.execute(call, request).await
             } else if let Some(leader) = self.other_leader() {
@@ -186,7 +188,8 @@ impl Operations {
     /// A server that belongs to no cluster answers at once, so that the caller can ask another one.
     fn no_leader(&self) -> Result<DfsError, DfsError> {
         if self.parts.consensus.me().address.is_empty() {
-            return Err(DfsError::new(ErrorCode::Unavailable, "this server is part of no cluster yet"));
+            return Err(DfsError::new(ErrorCode::Unavailable, "this server is part of no cluster yet")
+                .with_reason("no_cluster_yet"));
         }
         Ok(DfsError::new(ErrorCode::Unavailable, "the metadata service has no leader now"))
     }
@@ -301,6 +304,8 @@ impl Operations {
     ) -> Result<Bytes, DfsError> {
         let mut tries = Tries::new();
         loop {
+            self.parts.consensus.ensure_not_hung()?;
+            self.parts.consensus.ensure_not_apart()?;
             let answer = if self.leads() {
                 let id = match &call.who {
                     Who::Principal(id, _) => id.0,

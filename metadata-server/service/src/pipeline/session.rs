@@ -381,7 +381,8 @@ impl Session {
 
 /// The error for a file that was deleted. It names the delete marker, for which S3 has an answer of its own.
 pub fn deleted(found: &FileView) -> DfsError {
-    let error = DfsError::new(ErrorCode::NotFound, format!("{} was deleted", path_of(found)));
+    let error = DfsError::new(ErrorCode::NotFound, format!("{} was deleted", path_of(found)))
+        .with_reason("file_deleted");
     DfsError { delete_marker: found.version_id(), ..error }
 }
 

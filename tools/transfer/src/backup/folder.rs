@@ -43,6 +43,7 @@ fn damaged(path: &Path, why: &str) -> CliError {
         code: "integrity",
         message: format!("{}: {why}", path.display()),
         hint: None,
+        advice: None,
     }
 }
 

@@ -176,7 +176,7 @@ impl Repository {
 }
 
 pub(super) fn integrity(message: String) -> CliError {
-    CliError { exit: Exit::Integrity, code: "integrity", message, hint: None }
+    CliError { exit: Exit::Integrity, code: "integrity", message, hint: None, advice: None }
 }
 
 /// Whether the argument is meant for S3, and not as a folder.

@@ -6,13 +6,14 @@
 
 use std::collections::HashMap;
 
-use dfs_client::v1::{self, FileChangeCause, FileChangeKind, FileInfo};
+use dfs_client::v1::{self, FileChangeKind, FileInfo};
 use dfs_client::{DfsError, ErrorCode, FileRef};
 use tool_kit::CliError;
 use tool_kit::address::Address;
 
 use super::checkpoint::Verified;
 use super::files::{Side, is_unedited_copy};
+use super::key_changes::KeyChanges;
 
 /// What a feed says to a cursor.
 enum FeedRead {
@@ -32,30 +33,19 @@ enum Refusal {
     Trimmed,
 }
 
-/// Only the message has the reason why a cursor expired. One that is not known here counts as the worst.
+/// A reason that is not known here counts as the worst.
 fn refusal(error: &DfsError) -> Option<Refusal> {
-    let says = |phrases: [&str; 2]| phrases.iter().any(|phrase| error.message.contains(phrase));
     match error.code {
-        ErrorCode::CursorExpired if says(["had no change feeds", "feed begins later"]) => {
-            Some(Refusal::BeforeStart)
-        }
-        ErrorCode::CursorExpired if says(["are not kept", "your access"]) => Some(Refusal::Trimmed),
-        ErrorCode::CursorExpired => Some(Refusal::Diverged),
+        ErrorCode::CursorExpired => Some(match error.reason().as_str() {
+            "feed_begins_later" => Refusal::BeforeStart,
+            "feed_trimmed" | "feed_access_changed" => Refusal::Trimmed,
+            _ => Refusal::Diverged,
+        }),
         ErrorCode::FailedPrecondition | ErrorCode::Unimplemented | ErrorCode::PermissionDenied => {
             Some(Refusal::NoFeed)
         }
         _ => None,
     }
-}
-
-/// The positions of the last changes of one key. 0: the feed has none.
-#[derive(Clone, Copy, Default)]
-pub(super) struct KeyChanges {
-    pub put: u64,
-    pub put_unix_ms: u64,
-    pub deleted: u64,
-    pub deleted_unix_ms: u64,
-    pub tagged: u64,
 }
 
 /// All that a feed still has of a folder.
@@ -167,18 +157,8 @@ impl History<'_> {
                 return Ok(FeedSummary::default());
             };
             for change in &page.changes {
-                let last =
-                    summary.by_path.entry(format!("/{}/{}", self.folder.bucket, change.key)).or_default();
-                match (change.kind(), change.cause()) {
-                    (FileChangeKind::Put, _) => {
-                        (last.put, last.put_unix_ms) = (change.position, change.unix_ms);
-                    }
-                    (FileChangeKind::Delete, _) => {
-                        (last.deleted, last.deleted_unix_ms) = (change.position, change.unix_ms);
-                    }
-                    (_, FileChangeCause::Tag | FileChangeCause::Untag) => last.tagged = change.position,
-                    _ => {}
-                }
+                let path = format!("/{}/{}", self.folder.bucket, change.key);
+                summary.by_path.entry(path).or_default().add(change);
             }
             if !page.more {
                 return Ok(summary);
@@ -225,7 +205,7 @@ fn is_put_of(change: &v1::FileChange, version: u64, copy: &FileInfo) -> bool {
 mod tests {
     use super::*;
 
-    /// The sentences are those of `metadata-core/src/query/feed.rs`, in release 0.9 too.
+    /// The sentences are those of releases 0.9 and 0.10, which send no reason.
     #[test]
     fn a_cursor_that_expired_for_an_unknown_reason_counts_as_a_recovery() {
         for (why, expected) in [
@@ -240,7 +220,15 @@ mod tests {
             ("this cluster has not reached that position", Refusal::Diverged),
             ("something new", Refusal::Diverged),
         ] {
-            assert_eq!(refusal(&DfsError::new(ErrorCode::CursorExpired, why)), Some(expected), "{why}");
+            let code = ErrorCode::CursorExpired;
+            let older = DfsError::from(v1::ErrorDetail {
+                code: code as u32,
+                message: why.into(),
+                ..Default::default()
+            });
+            assert_eq!(refusal(&older), Some(expected), "{why}");
+            let reworded = DfsError::new(code, "they are not kept").with_reason(&older.reason());
+            assert_eq!(refusal(&reworded), Some(expected), "{why}");
         }
         assert_eq!(refusal(&DfsError::new(ErrorCode::Unavailable, "down")), None);
     }

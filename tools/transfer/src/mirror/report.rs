@@ -111,6 +111,7 @@ impl PassReport {
             code,
             message: format!("the mirror is incomplete: {} failed", self.failures),
             hint: first.hint.clone(),
+            advice: None,
         })
     }
 }

@@ -153,6 +153,12 @@ impl From<S3Error> for CliError {
             Some(409 | 412) => Exit::Conflict,
             _ => Exit::Failed,
         };
-        Self { exit, code: "s3", message: error.to_string(), hint: error.hint().map(str::to_owned) }
+        Self {
+            exit,
+            code: "s3",
+            message: error.to_string(),
+            hint: error.hint().map(str::to_owned),
+            advice: None,
+        }
     }
 }

@@ -273,7 +273,7 @@ impl Verification {
         } else {
             return Ok(());
         };
-        Err(CliError { exit, code, message, hint: Some(hint.to_owned()) })
+        Err(CliError { exit, code, message, hint: Some(hint.to_owned()), advice: None })
     }
 
     pub fn json(&self) -> Value {

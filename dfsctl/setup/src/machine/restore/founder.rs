@@ -45,9 +45,9 @@ pub(super) struct RunningServer {
 
 fn condition(status: Option<u16>, body: &str) -> Condition {
     let body: serde_json::Value = serde_json::from_str(body).unwrap_or_default();
-    match body["reasons"]["cluster"].as_str() {
+    match crate::readiness::code(&body, "cluster") {
         _ if status == Some(200) => Condition::Ready,
-        Some(why) if why == "waiting for a cluster" || why.starts_with("waits for `") => Condition::Blank,
+        Some("no_cluster_yet" | "member_waits") => Condition::Blank,
         Some("starting") => Condition::Starting,
         _ => Condition::Unready,
     }

@@ -4,7 +4,7 @@ use chunk_format::keys::Kek;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_ERASE_POSTPONEMENT_MS, MAX_LIST_ENTRIES};
-use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
+use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, Step};
 use metadata_core::authz::{
     AccessRequest, Action, Authorized, BucketChange, EVERYONE, EVERYONE_NAME, ScopeRequest, Viewer, authorize,
 };
@@ -272,11 +272,12 @@ impl Session {
         if versioning == v1::Versioning::Unspecified as i32 || level >= VERSIONING_SINCE_LEVEL {
             return Ok(());
         }
-        let message = format!(
-            "versioning needs feature level {VERSIONING_SINCE_LEVEL}, the cluster is at {level}: upgrade all metadata \
-             servers, then `dfsctl cluster feature-level raise`"
-        );
-        Err(DfsError::new(ErrorCode::FailedPrecondition, message))
+        let message =
+            format!("versioning needs feature level {VERSIONING_SINCE_LEVEL}, the cluster is at {level}");
+        let remedy = ": upgrade all metadata servers, then `dfsctl cluster feature-level raise`";
+        let error =
+            DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
+        Err(error.with_remedy(remedy, [Step::new("raise_feature_level", &[])]))
     }
 
     /// The bucket as it is after a command at this position.

@@ -81,7 +81,7 @@ impl Operations {
         let row = query::revoked_certificates(&self.parts.consensus.local_view()?)?;
         if fingerprints(&row).any(|revoked| *revoked == certificate.fingerprint) {
             let message = format!("this certificate of {} was revoked", certificate.server);
-            return Err(DfsError::new(ErrorCode::Unauthenticated, message));
+            return Err(DfsError::new(ErrorCode::Unauthenticated, message).with_reason("certificate_revoked"));
         }
         self.note_certificate(certificate);
         Ok(())

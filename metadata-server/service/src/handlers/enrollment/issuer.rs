@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use chunk_format::join::issuer_key_id;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId};
+use dfs_types::{ClusterId, DfsError, ErrorCode, NodeId, Step};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::equal;
@@ -25,10 +25,10 @@ pub fn certify(
 ) -> Result<String, DfsError> {
     query::must_be_certifiable(kv, &query::revoked_certificates(kv)?, server)?;
     let row = query::issuer(kv)?.ok_or_else(|| {
-        DfsError::new(
-            ErrorCode::FailedPrecondition,
-            "the cluster has no issuing CA: use `dfsctl pki issue --renew`",
-        )
+        let message = "the cluster has no issuing CA";
+        let remedy = ": use `dfsctl pki issue --renew`";
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("no_issuer");
+        error.with_remedy(remedy, [Step::new("manual", &[])])
     })?;
     let key =
         keyring.issuer_key(&issuer_key_id(&row.current.unwrap_or_default().fingerprint), &row.wrapped_key)?;
@@ -156,11 +156,12 @@ impl Session {
         else {
             return Ok(());
         };
-        let message = format!(
-            "metadata server {name} still has a certificate of this issuing CA: run `dfsctl pki renew` on its machine, or take it \
-             out with `dfsctl cluster members remove {name}`"
+        let message = format!("metadata server {name} still has a certificate of this issuing CA");
+        let remedy = format!(
+            ": run `dfsctl pki renew` on its machine, or take it out with `dfsctl cluster members remove {name}`"
         );
-        Err(DfsError::new(ErrorCode::FailedPrecondition, message))
+        let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("issuer_in_use");
+        Err(error.with_remedy(remedy, [Step::new("manual", &[])]))
     }
 }
 

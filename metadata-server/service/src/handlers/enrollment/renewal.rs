@@ -84,8 +84,11 @@ impl EnrollmentSession<'_> {
     /// The row for a key that is not enrolled yet, if a handshake would accept its certificate now.
     fn verified_server(&self, pem: &str, chain: &ChainSummary) -> Result<v1::EnrolledServer, DfsError> {
         let identity = self.operations.tls().verify_chain(pem.as_bytes());
-        let identity =
-            identity.map_err(|error| unauthenticated(format!("this key is not enrolled; {error}")))?;
+        let identity = identity.map_err(|error| {
+            let error = unauthenticated(format!("this key is not enrolled; {error}"));
+            let is_revoked = self.operations.tls().is_revoked(pem.as_bytes());
+            if is_revoked { error.with_reason("certificate_revoked") } else { error }
+        })?;
         let role = ServerRole::ALL.into_iter().find(|role| role.word() == identity.role.as_str());
         Ok(v1::EnrolledServer {
             role: role.unwrap_or_default().into(),
@@ -109,7 +112,7 @@ impl Operations {
     ) -> Result<(), DfsError> {
         if server.role() == ServerRole::Metadata && !self.parts.consensus.has_member(&server.name) {
             let message = format!("{} gets no certificate: it is no member of the cluster", server.name);
-            return Err(DfsError::new(ErrorCode::PermissionDenied, message));
+            return Err(DfsError::new(ErrorCode::PermissionDenied, message).with_reason("server_retired"));
         }
         query::must_be_certifiable(kv, revoked, server)
     }

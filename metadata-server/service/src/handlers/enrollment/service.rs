@@ -73,9 +73,7 @@ impl EnrollmentService {
             )
         })?;
         let subjects = Subject::enrollment(from);
-        parts.users.attempts.begin(&subjects, operations.now()).map_err(|error| {
-            DfsError::new(error.code, error.message.replace("logins", "joins or renewals from this address"))
-        })?;
+        parts.users.attempts.begin_of("joins or renewals from this address", &subjects, operations.now())?;
         let payload =
             v1::EnrollmentCall { address: address_bytes(from), request: Some(request.into_inner()) };
         let response = operations.ask_leader(&call, Method::Enroll, payload.encode_to_vec().into()).await;

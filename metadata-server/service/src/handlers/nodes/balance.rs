@@ -38,7 +38,9 @@ impl Session {
         }
         if request.start_now {
             let refusal = match balance::hold(&self.view().await?)? {
-                Some(BalanceState::Recovery) => "a recovery is open: `dfsctl cluster end-recovery` ends it",
+                Some(BalanceState::Recovery) => {
+                    "a recovery is open: `dfsctl cluster check` says when it can end"
+                }
                 Some(BalanceState::NeedsFeatureLevel) => {
                     "it needs feature level 9: upgrade all metadata servers, then `dfsctl cluster feature-level raise`"
                 }

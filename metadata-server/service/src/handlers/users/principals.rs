@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
-use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, RequestId};
+use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, RequestId, Step};
 use metadata_core::authz::{ALL_USERS, ALL_USERS_NAME, EVERYONE, EVERYONE_NAME, STRANGER_NAME, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -197,10 +197,10 @@ impl Session {
         let view = self.view().await?;
         let own = self.principal()?.name == request.name;
         if !own && !self.viewer()?.is_admin() {
-            return Err(DfsError::new(
-                ErrorCode::PermissionDenied,
-                "only administrators may look at other users: `dfsctl user whoami` shows you",
-            ));
+            let message = "only administrators may look at other users";
+            let remedy = ": `dfsctl user whoami` shows you";
+            let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("admins_only");
+            return Err(error.with_remedy(remedy, [Step::new("manual", &[])]));
         }
         self.principal_info(&view, &request.name, view.position().0)
     }

@@ -78,7 +78,7 @@ impl FailBackReport {
             let alike = did_nothing && self.failed.iter().all(|failure| failure.exit == first.exit);
             let (exit, code) = if alike { (first.exit, first.code) } else { (Exit::Failed, "partial") };
             let message = format!("the fail-back is incomplete: {} failed", self.failures);
-            return Err(CliError { exit, code, message, hint: first.hint.clone() });
+            return Err(CliError { exit, code, message, hint: first.hint.clone(), advice: None });
         }
         if self.conflicts > 0 {
             let done = if self.dry_run { "would keep" } else { "is complete, and has kept" };

@@ -98,6 +98,11 @@ impl Attempts {
     /// # Errors
     /// `overloaded` if one of the subjects has to wait. Then nothing is counted.
     pub fn begin(&self, subjects: &[Subject], now: MonotonicMillis) -> Result<(), DfsError> {
+        self.begin_of("logins", subjects, now)
+    }
+
+    /// The same for attempts that the error calls `what`.
+    pub fn begin_of(&self, what: &str, subjects: &[Subject], now: MonotonicMillis) -> Result<(), DfsError> {
         let mut all = self.lock();
         let wait =
             subjects.iter().filter_map(|subject| all.get(subject)).map(|failures| failures.until).max();
@@ -105,7 +110,7 @@ impl Attempts {
             let seconds = (until - now).div_ceil(1000);
             return Err(DfsError::new(
                 ErrorCode::Overloaded,
-                format!("too many logins have failed: try again in {seconds} s"),
+                format!("too many {what} have failed: try again in {seconds} s"),
             ));
         }
         make_room(&mut all, subjects.len(), now);
