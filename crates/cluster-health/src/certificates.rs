@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use dfs_proto::v1;
 use dfs_types::ids::hex;
 
-use crate::{Finding, text};
+use crate::{Condition, Finding, Remedy, Step, text};
 
 /// Where `dfsctl cluster init` leaves the recovery kit.
 pub const RECOVERY_KIT: &str = "/etc/dfs/recovery-kit";
@@ -40,8 +40,8 @@ pub(crate) fn of_expiries(
     for (server, expires_ms) in expiries {
         if (1..now_ms.saturating_add(CERTIFICATE_WARNING_MS)).contains(&expires_ms) && is_needed(server) {
             let message = format!("the certificate of {server} expires at {}", text::time(expires_ms));
-            let remedy = "on a machine that joined, run `dfsctl pki renew`; otherwise make a new one with \
-                          `dfsctl pki issue --renew`, and copy it there";
+            let remedy =
+                [Remedy::RenewCertificate.on(server.split_once('/').map_or(server, |(_, name)| name))];
             found.push(Finding::problem("certificate_expires", message, remedy));
         }
     }
@@ -58,17 +58,19 @@ pub(crate) fn of_enrollment(status: &v1::EnrollmentStatus) -> Vec<Finding> {
     let mut found = Vec::new();
     if let Some(names) = servers_with(&|report| report.has_recovery_kit) {
         let remedy = format!(
-            "copy {RECOVERY_KIT} to two safe places, delete it there, and run `dfsctl pki renew` there"
+            "copy {RECOVERY_KIT} to two safe places, and verify each copy with `dfsctl pki check-kit DIR`. Only then delete it \
+             on that machine, and run `dfsctl pki renew` there"
         );
         let message = format!("the recovery kit is still on the machine of {names}");
         found.push(Finding::problem("recovery_kit", message, remedy));
     }
     for token in status.tokens.iter().filter(|token| !token.admitted) {
         if let Some((offer, claim)) = token.offer.as_ref().zip(token.claim.as_ref()) {
-            let remedy = format!(
-                "run the command that its `dfsctl join` prints, or refuse it with `dfsctl cluster token rm {}`",
-                hex(&token.id())
-            );
+            let refuse = format!("refuse it with `dfsctl cluster token rm {}`", hex(&token.id()));
+            let remedy = [
+                Step::manual("run the command that its `dfsctl join` prints").only_if(Condition::OwnServer),
+                Step::manual(refuse).only_if(Condition::Unwanted),
+            ];
             let message = format!("a machine at {} waits to join as {}", claim.address, offer.machine);
             found.push(Finding::problem("join_waits", message, remedy));
         }

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 
-use crate::{Finding, text};
+use crate::{Finding, Remedy, Step, text};
 
 /// How many nodes can take a new chunk. A suspect one counts, because a put waits for it.
 pub fn writable_nodes(status: &v1::ClusterStatusResponse) -> usize {
@@ -24,16 +24,16 @@ pub(crate) fn unwritable(status: &v1::ClusterStatusResponse, buckets: &[(String,
         text::names(&names)
     );
     let remedy = match nodes {
-        0 => "mend or add a disk: `dfsctl node ls`".to_owned(),
+        0 => vec![Step::manual("mend or add a disk: `dfsctl node ls`")],
         _ if nodes == all => {
-            format!("add a disk, or keep fewer copies: `dfsctl bucket set BUCKET --copies {nodes}`")
+            vec![Remedy::AddDisk.step(), Remedy::LowerCopies.on(nodes.to_string())]
         }
         // Fewer copies would delete those of the disks that come back.
-        _ => format!(
+        _ => vec![Step::manual(format!(
             "mend or replace the others: `dfsctl node ls`. To accept puts with fewer copies meanwhile, repeat the bucket's \
              `--copies` or `--erasure` in `dfsctl bucket set BUCKET --min-ack {nodes}`, and afterwards without `--min-ack`. \
              Its copies then no longer rise by themselves when disks join"
-        ),
+        ))],
     };
     Some(Finding::problem("bucket_unwritable", message, remedy))
 }
@@ -43,6 +43,6 @@ pub(crate) fn rising(status: &v1::ClusterStatusResponse) -> Option<Finding> {
     (status.copies_rising_to > 0).then(|| {
         let message = format!("disks have joined, and not all stored files have {} copies yet", status.copies_rising_to);
         let remedy = "keep all disks running until this ends; `dfsctl cluster status` shows the chunks that lack copies";
-        Finding::problem("copies_rising", message, remedy)
+        Finding::problem("copies_rising", message, [Remedy::Wait.step().worded(remedy)])
     })
 }

@@ -4,26 +4,35 @@
 pub mod backups;
 pub mod machines;
 pub mod maintenance;
+mod member_progress;
 pub mod ok_to_stop;
+pub mod rollback;
 pub mod text;
 
 mod certificates;
 mod cluster;
 mod copies;
 mod finding;
+mod lost_chunks;
+mod remedy;
 mod repair;
 mod report;
 mod servers;
+mod setup;
 mod single_failures;
 mod survival;
 mod versions;
 
 pub use certificates::RECOVERY_KIT;
 pub use copies::writable_nodes;
-pub use finding::{Finding, Severity};
+pub use dfs_types::Step;
+pub use finding::{Finding, IntoSteps, Severity};
+pub use lost_chunks::unreadable_chunks;
 pub use ok_to_stop::ok_to_stop;
-pub use repair::RepairActivity;
+pub use remedy::{Condition, Remedy};
+pub use repair::{OUTAGE_REPAIR_DELAYS, RepairActivity, is_outage};
 pub use report::{Audience, HealthFacts, evaluate, report_of};
 pub use servers::distrust_remedy;
+pub use setup::{Setup, Supervisor};
 pub use survival::HostNames;
 pub use versions::member_version;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use dfs_proto::v1;
 
 use crate::{
-    Finding, HostNames, RepairActivity, backups, certificates, cluster, copies, maintenance, repair, servers,
-    single_failures, survival, versions,
+    Finding, HostNames, RepairActivity, Setup, backups, certificates, cluster, copies, lost_chunks,
+    maintenance, repair, servers, single_failures, survival, versions,
 };
 
 /// What findings need beside the status. Only administrators may see the last five.
@@ -18,6 +18,8 @@ pub struct HealthFacts {
     /// By name, of the members that have named one.
     pub member_devices: BTreeMap<String, String>,
     pub repair: RepairActivity,
+    /// Servers that wait for their first registration. The status does not list them.
+    pub unregistered_nodes: Vec<v1::NodeInfo>,
     /// Name and `min_ack` of the buckets that need more than the [`crate::writable_nodes`].
     pub unwritable_buckets: Vec<(String, u32)>,
     pub certificates: Vec<v1::CertificateInfo>,
@@ -41,7 +43,11 @@ pub fn evaluate(
     now_ms: u64,
 ) -> v1::HealthReport {
     let mut found = servers::findings(status);
+    let nodes = facts.unregistered_nodes.clone();
+    found.extend(servers::findings(&v1::ClusterStatusResponse { nodes, ..Default::default() }));
+    found.extend(lost_chunks::findings(status));
     found.extend(cluster::findings(status));
+    found.extend(repair::of_outage(status, facts.repair));
     found.extend(copies::rising(status));
     let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
     restricted.extend(copies::unwritable(status, &facts.unwritable_buckets));
@@ -65,10 +71,17 @@ pub fn evaluate(
     found.extend(backups::findings(status, now_ms));
     found.extend(maintenance::findings(status, now_ms));
     found.extend(versions::findings(status));
+    maintenance::excuse(status, &mut found);
+    if let Some(rollback) = &status.rollback {
+        found.retain(|finding| crate::rollback::keeps(rollback, finding));
+        found.splice(..0, crate::rollback::findings(rollback, status));
+    }
     found.sort_by_key(|finding| finding.severity);
+    let setup = Setup::of(status);
+    let worded = |finding: Finding| finding.worded_for(&setup);
     v1::HealthReport {
-        findings: found.into_iter().map(v1::HealthFinding::from).collect(),
-        repair: repair::reasons(status, facts.repair).into_iter().map(v1::HealthFinding::from).collect(),
+        findings: found.into_iter().map(worded).collect(),
+        repair: repair::reasons(status, facts.repair).into_iter().map(worded).collect(),
         failures_survived: survival::failures_survived(status, facts),
     }
 }
@@ -89,11 +102,9 @@ pub fn report_of(status: &v1::ClusterStatusResponse) -> v1::HealthReport {
 
 /// Without the names, addresses and errors in its texts.
 fn concealed(finding: Finding) -> Finding {
-    Finding {
-        message: format!("{}: only administrators see the details", finding.code),
-        remedy: "run `dfsctl cluster check` as an administrator".to_owned(),
-        ..finding
-    }
+    let message = format!("{}: only administrators see the details", finding.code);
+    let remedy = "run `dfsctl cluster check` as an administrator";
+    Finding { severity: finding.severity, ..Finding::problem(finding.code, message, remedy) }
 }
 
 #[cfg(test)]

@@ -113,10 +113,8 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
 fn of_node_state(node: &v1::NodeInfo, in_recovery: bool) -> Option<Finding> {
     let name = &node.node_id;
     if node.waits_reason == "disk_changed" {
-        let message = format!(
-            "chunk server {name} is not accepted: its {} chunks are on another data directory",
-            node.chunks
-        );
+        let message =
+            format!("chunk server {name} is not accepted: the cluster needs its former data directory");
         let steps =
             [Remedy::MountDisk, Remedy::RestartServer, Remedy::ReplaceNode].map(|remedy| remedy.on(name));
         return Some(Finding::problem("node_waits", message, steps).with_reason("disk_changed"));

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1;
 
 use crate::survival::quorum_survives;
-use crate::{Finding, HealthFacts, backups, text};
+use crate::{Finding, HealthFacts, Remedy, Step, backups, text};
 
 /// A warning, because a bucket with one copy, or a cluster for tests, can be what the operator wants.
 const CODE: &str = "no_fault_tolerance";
@@ -72,8 +72,8 @@ fn spreading(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &L
         Finding::problem(
             "copies_spreading",
             "some chunks still have all their copies on one machine",
-            "keep all machines running until this ends. If it stays, see that each has free space (`dfsctl node ls`), and that the \
-             worker domain-balance runs (`dfsctl cluster workers`)",
+            [Remedy::Wait.step().worded("keep all machines running until this ends. If it stays, see that each has free space (`dfsctl node ls`), and that the \
+             worker domain-balance runs (`dfsctl cluster workers`)")],
         )
     })
 }
@@ -99,7 +99,7 @@ fn of_chunks(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &L
             "the loss of one disk makes files unreadable: some chunks have no spare copy on another disk",
             "run chunk servers on separate disks, start those that are down, and give each bucket two or more copies: \
              `dfsctl bucket set BUCKET --copies 3`",
-        ));
+        ).with_reason("chunks_on_one_disk"));
     }
     (chunks.machines == 0 && layout.machines > 1 && spreading(status, facts, layout).is_none()).then(|| {
         Finding::warning(
@@ -107,7 +107,7 @@ fn of_chunks(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &L
             "the loss of one machine makes files unreadable: some chunks have too few copies or shards on the others",
             "start the chunk servers that are down, give those of one machine one failure domain, and see that each erasure code \
              fits the machines: `dfsctl bucket ls -l`",
-        )
+        ).with_reason("chunks_on_one_machine")
     })
 }
 
@@ -127,11 +127,14 @@ fn of_metadata(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: 
     } else {
         return None;
     };
-    Some(Finding::warning(
-        CODE,
-        message,
-        format!("run three metadata servers on three {apart}, and start those that are down"),
-    ))
+    Some(
+        Finding::warning(
+            CODE,
+            message,
+            format!("run three metadata servers on three {apart}, and start those that are down"),
+        )
+        .with_reason("quorum_at_risk"),
+    )
 }
 
 fn of_only_member(
@@ -161,9 +164,8 @@ fn of_only_member(
         format!(
             "the loss of one disk stops the metadata service and loses {cost}: only {name} has the metadata"
         ),
-        "run three metadata servers on three disks or machines. With two disks, back up to the other one every 5 minutes: \
-         `dfsctl cluster backup-schedule add`",
-    ))
+        [Step::manual("run three metadata servers on three disks or machines. With two disks, a backup every 5 minutes is the next best"), Remedy::ScheduleBackup.step()],
+    ).with_reason("single_member"))
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_proto::v1;
 
-use crate::{Finding, text};
+use crate::{Finding, Remedy, Step, text};
 
 struct RunningServer<'a> {
     name: &'a str,
@@ -40,7 +40,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
             .iter()
             .map(|(version, names)| format!("{version} on {}", text::names(names)))
             .collect();
-        let remedy = "install the newest release on every machine, and run `dfsctl machine restart` on one after the other";
+        let remedy = [Step::manual("install the newest release everywhere"), Remedy::RestartMachines.step()];
         let message = format!("the servers run different versions: {}", each.join("; "));
         found.push(Finding::warning("mixed_versions", message, remedy));
     }
@@ -51,7 +51,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
             "the program of {} was replaced on disk, and the old one still runs",
             text::names(&replaced)
         );
-        let remedy = "run `dfsctl machine restart` on each of these machines, one after the other";
+        let remedy = [Remedy::RestartMachines.step()];
         found.push(Finding::warning("program_replaced", message, remedy));
     }
     found

@@ -42,6 +42,7 @@ pub(super) fn spawn(
         command.env_remove(name);
     }
     // A variable, because the programs of older releases refuse the flag.
+    command.env(server_kit::supervisor::VARIABLE, "dev");
     if std::env::var_os(SOCKET_DIR_VARIABLE).is_none() {
         command.envs(socket_dir(layout, plan, server).map(|dir| (SOCKET_DIR_VARIABLE, dir)));
     }

@@ -21,7 +21,8 @@ use crate::machine::disk_layout::member_dir;
 
 /// Chunks leave little more than a member's usual reserve of 2 % or 1 GiB, below which one full disk would stop all puts.
 const MEMBER_RESERVE_BYTES: u64 = 256 << 20;
-const DEFAULTS: [(&str, &str); 2] = [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain")];
+const DEFAULTS: [(&str, &str); 3] =
+    [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain"), (server_kit::supervisor::VARIABLE, "serve")];
 /// What is meant for `serve`, what would found a cluster, and what servers cannot share.
 const WITHHELD: [&str; 6] = [
     "NOTIFY_SOCKET",
