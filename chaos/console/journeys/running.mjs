@@ -194,6 +194,7 @@ await journey({
     await sees(region(admin, "Repair"), "to repair");
     await sees(region(admin, "Why repair waits"), "repair is paused");
     await sees(region(admin, "Findings"), "dfsctl cluster workers resume repair");
+    await sees(region(admin, "Findings"), "choose Resume for repair under Workers");
     await sees(mark(admin), /\d problem/);
     await checkBoth(admin, "problems");
     assert.equal(await mark(carla).count(), 0);

@@ -57,7 +57,8 @@ const explainReplacement = ({ nodeId }) =>
         for good, so it is not done in the browser. Both commands refuse if a chunk has no other copy.
       </p>
       ${copyField("On its machine, with the new disk mounted", `dfsctl disk replace ${nodeId}`)}
-      ${copyField("Or, if you start its server yourself", `dfsctl node replace ${nodeId} --if-redundant`)}`,
+      ${copyField("Or, if you start its server yourself", `dfsctl node replace ${nodeId} --if-redundant`)}
+      <p>Under dfsctl serve, mount an empty disk at the same path instead. It needs no command.</p>`,
   );
 
 /** @param {dfs.NodeInfo} node */

@@ -4,6 +4,7 @@ import { html } from "../lib/html.js";
 import { href } from "../lib/route.js";
 import { icon } from "../ui/icons.js";
 import { mark, notice } from "../ui/widgets.js";
+import { inConsole } from "./remedies.js";
 
 /** Commands stand between backticks. @param {string} text */
 export const withCommands = (text) =>
@@ -20,12 +21,17 @@ function viewLink(code) {
 }
 
 /** @param {dfs.HealthFinding} finding */
-function item({ code, warning, message, remedy }) {
+function item({ code, warning, message, remedy, steps }) {
+  const here = shown(inConsole(steps));
   const title = sentenceCase(message);
   return html`
     <li>
       ${warning ? mark("warning", "Warning", "warn") : mark("alert", "Problem", "bad")}
-      <div><strong>${withCommands(title)}</strong><p class="muted">${withCommands(capitalized(remedy))}</p></div>
+      <div>
+        <strong>${withCommands(title)}</strong>
+        <p class="muted">${withCommands(capitalized(remedy))}</p>
+        ${here && html`<p class="muted">${here}</p>`}
+      </div>
       ${viewLink(code)}
     </li>`;
 }

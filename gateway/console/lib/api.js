@@ -8,10 +8,16 @@ export const isAdmin = () => account.value?.role === "ROLE_ADMIN";
 export const options = { providers: /** @type {string[]} */ ([]), webUrl: "", s3Url: "", s3Region: "" };
 
 export class ApiError extends Error {
-  /** `cause` is "metadata_unavailable", "gateway_unreachable" or absent. @param {string} code @param {string} message @param {string} [cause] */
-  constructor(code, message, cause) {
+  /**
+   * `cause` is "metadata_unavailable", "gateway_unreachable" or absent.
+   * @param {string} code @param {string} message @param {dfs.Advice & {cause?: string}} [more]
+   */
+  constructor(code, message, { cause, reason, summary, steps } = {}) {
     super(message, { cause });
     this.code = code;
+    this.reason = reason ?? code;
+    this.summary = summary;
+    this.steps = steps;
   }
 }
 
@@ -30,17 +36,15 @@ export const ignoring =
 async function send(url, init) {
   const response = await fetch(url, { ...init, headers: { ...init.headers, "x-dfs-console": "1" } }).catch(() => {
     init.signal?.throwIfAborted();
-    throw new ApiError("unavailable", "the gateway cannot be reached: check your connection", "gateway_unreachable");
+    throw new ApiError("unavailable", "the gateway cannot be reached: check your connection", {
+      cause: "gateway_unreachable",
+    });
   });
   if (response.ok) return response;
   // A proxy's error is no problem document.
-  const { code, detail, cause } = await response.json().catch(() => ({}));
+  const { code, detail, ...more } = await response.json().catch(() => ({}));
   const fallback = response.status >= 500 ? "unavailable" : "invalid_argument";
-  throw new ApiError(
-    code ?? fallback,
-    detail ?? `the server answered ${response.status} ${response.statusText}`,
-    cause,
-  );
+  throw new ApiError(code ?? fallback, detail ?? `the server answered ${response.status} ${response.statusText}`, more);
 }
 
 /** @type {(body: object) => RequestInit} */

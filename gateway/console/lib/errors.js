@@ -1,4 +1,5 @@
-// The servers' messages are written for operators and for dfsctl. This rewords them for the person at the console.
+// The servers' messages are written for operators and for dfsctl. This rewords them for the person at the console,
+// by the code and the steps of the remedy. The gateway infers the steps for an older server.
 
 /** For failures of the servers themselves, whose details help only an administrator. @type {Record<string, string>} */
 const BY_CODE = {
@@ -14,22 +15,47 @@ const BY_CODE = {
   io: "The storage could not read or write a disk.",
 };
 
-/** Without the clause that names a command. @param {string} message */
-function withoutCommands(message) {
-  const text = message.replace(/ \([^()]*\bdfsctl [^()]*\)/g, "");
-  // Those who use `dfsctl dev` have no administrator to ask.
-  const command = text.search(/(`|(?<=: ))dfsctl (?!dev )/);
-  if (command < 0) return text;
-  const clause = Math.max(text.lastIndexOf(": ", command), text.lastIndexOf("; ", command));
-  return `${clause < 0 ? "this did not work" : text.slice(0, clause)}: ask an administrator`;
+/**
+ * What follows the summary of an error, by the action of a step. Empty: the summary says enough.
+ * @type {Record<string, string>}
+ */
+const FOR_ANY_USER = {
+  share_bucket: "ask its owner for access",
+  reauthenticate:
+    'choose "Log in again" under Account first. If the provider then asks for no password, use a private browser window. If its tokens have no auth_time, an operator can set keys_without_auth_time',
+  list_again: "load the page again",
+};
+
+/** Administrators get the server's wording of these, which has the command. @type {Record<string, string>} */
+const WITHOUT_COMMANDS = {
+  add_manager: "share the bucket with the right to manage it",
+  bypass_lock: "",
+  end_uploads: "finish or cancel some uploads",
+  finish_import: "wait until the import is finished",
+  link_identity: "",
+  log_in: "log in again",
+  raise_quota: "",
+  use_dfsctl: "choose less at once, or use the command line",
+  use_https: "open the console over HTTPS",
+  wait: "try again later",
+};
+
+/** @typedef {{code: string, message: string} & dfs.Advice} ServerError */
+
+/** @param {ServerError} error @param {boolean} forAdmin */
+function withRemedy({ message, summary, steps }, forAdmin) {
+  if (!summary || !steps?.length) return message;
+  const wordings = forAdmin ? FOR_ANY_USER : { ...FOR_ANY_USER, ...WITHOUT_COMMANDS };
+  if (forAdmin && !steps.every(({ action }) => Object.hasOwn(wordings, action))) return message;
+  const each = steps.map(({ action }) => (Object.hasOwn(wordings, action) ? wordings[action] : "ask an administrator"));
+  const remedy = [...new Set(each)].filter(Boolean).join("; ");
+  return remedy ? `${summary}: ${remedy}` : summary;
 }
 
-/** @param {{code: string, message: string}} error @param {boolean} forAdmin */
-export function reworded({ code, message }, forAdmin) {
-  const text = message
-    .replace(/ ?\(os error \d+\)/g, "")
-    .replace("run `dfsctl login --sso --reauthenticate`", 'choose "Log in again" under Account')
-    .replace(/its owner can allow it with `[^`]*`/, "ask its owner for access");
-  if (Object.hasOwn(BY_CODE, code)) return forAdmin ? `${BY_CODE[code]} (${text})` : BY_CODE[code];
-  return forAdmin ? text : withoutCommands(text);
+/** @param {ServerError} error @param {boolean} forAdmin */
+export function reworded(error, forAdmin) {
+  // Rust's standard library appends this number to the text of the operating system.
+  const text = withRemedy(error, forAdmin).replace(/ ?\(os error \d+\)/g, "");
+  if (!Object.hasOwn(BY_CODE, error.code)) return text;
+  return forAdmin ? `${BY_CODE[error.code]} (${text})` : BY_CODE[error.code];
 }

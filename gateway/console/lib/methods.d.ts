@@ -1,6 +1,7 @@
 // Methods that the gateway implements itself. `scripts/lint-console.sh` generates the others from the .proto files.
 declare namespace dfs {
-  type FileFailure = { path: string; code: string; message: string };
+  type Advice = { reason?: string; summary?: string; steps?: { action: string }[] };
+  type FileFailure = { path: string; code: string; message: string } & Advice;
   type EarlierFile = {
     path: string;
     version: string;

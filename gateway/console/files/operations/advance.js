@@ -170,7 +170,7 @@ async function runPage(operation, item) {
   }
   const problems = page.failed.map((failure) => ({
     path: failure.path,
-    why: "purged" in page ? errorText(new ApiError(failure.code, failure.message)) : failureText(failure),
+    why: "purged" in page ? errorText(new ApiError(failure.code, failure.message, failure)) : failureText(failure),
   }));
   const files = earlier + progress.files - before + problems.length;
   const missing = item.method === "RestorePath" && !page.nextCursor ? (item.expected ?? 0) - files : 0;

@@ -32,7 +32,7 @@ export async function perform(step, before) {
     case "restore": {
       const deletion = { firstVersion: version, lastVersion: version };
       const { restored, failed } = await call("RestorePath", { path: from, deletion });
-      if (failed.length) throw new ApiError(failed[0].code, failed[0].message);
+      if (failed.length) throw new ApiError(failed[0].code, failed[0].message, failed[0]);
       if (!restored) throw changed();
       return version;
     }
@@ -76,7 +76,7 @@ export function reasonFor({ action, from, to }, error) {
   if (hasCode(error, "not_found"))
     return action === "copy" && from === to ? "Its earlier content is no longer kept." : "It is no longer there.";
   if (!hasCode(error, "version_mismatch", "already_exists")) return errorText(error);
-  const isTaken = hasCode(error, "already_exists") || String(error).includes("is taken");
+  const isTaken = hasCode(error, "already_exists") || (error instanceof ApiError && error.reason === "key_taken");
   if (!isTaken) return "It has changed meanwhile, and was left alone.";
   return from === to ? "A newer file has its name, and was left alone." : `The name ${to} is taken.`;
 }

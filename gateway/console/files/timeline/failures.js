@@ -12,5 +12,5 @@ const GAPS = {
 };
 
 /** Why a file cannot have its content of then. @param {dfs.FileFailure} failure */
-export const failureText = ({ code, message }) =>
-  Object.hasOwn(GAPS, code) ? GAPS[code] : errorText(new ApiError(code, message));
+export const failureText = ({ code, message, ...advice }) =>
+  Object.hasOwn(GAPS, code) ? GAPS[code] : errorText(new ApiError(code, message, advice));
