@@ -1,4 +1,4 @@
-//! `dfsctl explain`: what an error code means and what to do, without any server.
+//! `dfsctl explain`: what the code of an error or a finding means, and what to do, without any server.
 
 use dfs_client::ErrorCode;
 use dfs_types::troubleshooting;
@@ -7,6 +7,9 @@ use serde_json::json;
 use crate::{CliError, Context};
 
 const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
+/// Each row of their tables begins with a word, and ends with its meaning and what to do.
+const FINDINGS: &str = include_str!("../../docs/reference/findings.md");
+const REASONS: &str = include_str!("../../docs/reference/reasons.md");
 
 /// The codes that only dfsctl has, in its own errors, and what they mean. [`ErrorCode`] has all others.
 const OF_DFSCTL: &[(&str, &str)] = &[
@@ -31,33 +34,62 @@ const OF_DFSCTL: &[(&str, &str)] = &[
     ),
 ];
 
-/// Say what an error code means and what to do
+/// Say what the code or reason of an error or a finding means, and what to do
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl explain not_enough_nodes\n  dfsctl explain            # all codes"
+    after_help = "Examples:\n  dfsctl explain not_enough_nodes\n  dfsctl explain node_down\n  dfsctl explain            # all codes"
 )]
 pub(crate) struct ExplainArgs {
-    /// The code, as an error shows it [default: list all codes]
+    /// The code, as an error, a finding or an alert shows it [default: list all codes]
     code: Option<String>,
 }
 
+struct Explanation {
+    code: &'static str,
+    meaning: &'static str,
+    entry: String,
+}
+
 pub(crate) fn run(args: ExplainArgs, context: &Context) -> Result<(), CliError> {
-    let of_all = ErrorCode::ALL.iter().map(|code| (code.as_str(), code.meaning()));
-    let mut codes = of_all.chain(OF_DFSCTL.iter().copied());
-    let Some(word) = args.code else {
-        let all: Vec<_> = codes.collect();
-        let value = json!({
-            "codes": all.iter().map(|(code, meaning)| json!({"code": code, "meaning": meaning})).collect::<Vec<_>>()
-        });
-        return context.output.result(&value, || {
-            let lines: Vec<_> = all.iter().map(|(code, meaning)| format!("{code:<20} {meaning}")).collect();
+    let all = explanations();
+    let Some(typed) = args.code else {
+        let codes: Vec<_> = all.iter().map(|one| json!({"code": one.code, "meaning": one.meaning})).collect();
+        return context.output.result(&json!({ "codes": codes }), || {
+            let lines: Vec<_> = all.iter().map(|one| format!("{:<24} {}", one.code, one.meaning)).collect();
             lines.join("\n")
         });
     };
-    let (code, meaning) = codes.find(|(code, _)| *code == word).ok_or_else(|| {
-        CliError::usage(format!("{word:?} is not an error code")).with_hint("`dfsctl explain` lists them all")
+    // As it is copied out of JSON or an alert, or typed from memory.
+    let word = typed.trim_matches(|c: char| !c.is_alphanumeric()).to_lowercase().replace(['-', ' '], "_");
+    let Explanation { code, meaning, entry } = all.iter().find(|one| one.code == word).ok_or_else(|| {
+        CliError::usage(format!("{typed:?} is not the code of an error or a finding"))
+            .with_hint("`dfsctl explain` lists them all")
     })?;
-    let entry =
-        ErrorCode::from_word(code).map_or(meaning, |code| troubleshooting::entry_in(GUIDE, code).trim_end());
-    context.output.result(&json!({"code": code, "meaning": meaning, "entry": entry}), || entry.to_owned())
+    context.output.result(&json!({"code": code, "meaning": meaning, "entry": entry}), || entry.clone())
+}
+
+fn explanations() -> Vec<Explanation> {
+    let of_servers = ErrorCode::ALL.iter().map(|code| Explanation {
+        code: code.as_str(),
+        meaning: code.meaning(),
+        entry: troubleshooting::entry_in(GUIDE, *code).trim_end().to_owned(),
+    });
+    let of_dfsctl =
+        OF_DFSCTL.iter().map(|&(code, meaning)| Explanation { code, meaning, entry: meaning.to_owned() });
+    let mut all: Vec<_> = of_servers.chain(of_dfsctl).collect();
+    for row in FINDINGS.lines().chain(REASONS.lines()).filter_map(of_row) {
+        match all.iter_mut().find(|known| known.code == row.code) {
+            Some(known) => known.entry += &format!("\n\n{}", row.entry),
+            None => all.push(row),
+        }
+    }
+    all
+}
+
+fn of_row(line: &'static str) -> Option<Explanation> {
+    let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
+    let [code, kind, meaning, cell] = cells[..] else { return None };
+    let code = code.strip_suffix('`')?;
+    let remedy = cell.replace("](../", "](docs/");
+    Some(Explanation { code, meaning, entry: format!("{code} ({kind}): {meaning}.\n\n{remedy}.") })
 }

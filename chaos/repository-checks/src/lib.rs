@@ -1,6 +1,7 @@
 //! Tests that only read the repository. They are in `tests/suite/`, one file for each thing that they hold together:
 //!
 //! - `layers.rs`: which crate may depend on which, and that the crates that decide are pure;
+//! - `advice.rs`: no program matches the text of a message, and every finding, reason and action is documented;
 //! - `authorization.rs`: only `authz` reads the scope of a ticket;
 //! - `build_jobs.rs`: the scripts start no more compilers than fit into memory;
 //! - `aws_commands.rs`: commands of the AWS CLI that users copy name their endpoint;

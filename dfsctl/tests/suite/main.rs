@@ -2,6 +2,7 @@
 
 mod balance;
 mod blank_files;
+mod countdown;
 mod input;
 mod ipfs;
 mod restoring;
@@ -555,6 +556,21 @@ async fn the_code_of_every_error_can_be_explained() {
         assert_eq!(said["error"]["code"], code, "{said}");
         let explained = shell.json(&["explain", code]).await;
         assert!(explained["entry"].as_str().unwrap().contains(meaning), "{explained}");
+    }
+}
+
+/// A repository check holds the page against the codes in the source.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_code_of_every_finding_can_be_explained() {
+    let shell = Shell::new().await;
+    let listed = shell.json(&["explain"]).await;
+    let rows = include_str!("../../../docs/reference/findings.md").lines();
+    for (code, _) in rows.filter_map(|row| row.strip_prefix("| `")?.split_once('`')) {
+        assert!(listed["codes"].as_array().unwrap().iter().any(|one| one["code"] == code), "{code}");
+    }
+    for typed in ["node_down", "Node-Down", "\"node_down\","] {
+        let explained = shell.json(&["explain", typed]).await;
+        assert!(explained["entry"].as_str().unwrap().contains("Start it"), "{explained}");
     }
 }
 

@@ -1,6 +1,7 @@
 //! The checks that `src/lib.rs` lists. They are one program, which is linked once.
 
 mod abuse;
+mod advice;
 mod authorization;
 mod aws_commands;
 mod build_jobs;
