@@ -280,7 +280,9 @@ fn backup_and_restore(context: &Context) -> Result<()> {
 
     ledger.put_some("after")?;
     backup()?;
-    cluster.dfsctl(["cluster", "end-recovery"])?;
+    let ended = cluster.command(["cluster", "end-recovery"]).output()?;
+    let names_loss = String::from_utf8_lossy(&ended.stderr).contains("chunks cannot be read");
+    ensure!(ended.status.code() == Some(1) && names_loss, "the purged file is lost: {ended:?}");
     until("what nobody refers to gone", PATIENCE, || {
         let left = copies_of(&cluster, &later)?;
         ensure!(left == 0, "{left} copies");

@@ -34,7 +34,7 @@ pub const ROLLED_BACK_CLUSTER: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
-const FILES: usize = 8;
+pub(super) const FILES: usize = 8;
 /// Shorter chunks are not coded.
 const LENGTH: u64 = MIB + 1000;
 const MIB: u64 = 1 << 20;
@@ -141,7 +141,9 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
     until_recovery_opens(cluster)?;
     let removal = cluster.command(["node", "remove", FIRST_NODES[0]]).output()?;
     ensure!(String::from_utf8_lossy(&removal.stderr).contains("a recovery is open"), "{removal:?}");
-    let ended = cluster.json(["cluster", "end-recovery"])?;
+    let ended = cluster.command(["cluster", "end-recovery", "--output=json"]).output()?;
+    ensure!(ended.status.code() == Some(i32::from(stay_away)), "it fails if files cannot be read: {ended:?}");
+    let ended: serde_json::Value = serde_json::from_slice(&ended.stdout)?;
     let down = if stay_away { &FIRST_NODES[..] } else { dead };
     if stay_away {
         // The nodes that the state knows come first, so that the copies which it lists count.
@@ -236,7 +238,7 @@ fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
 }
 
 /// Each file is one chunk.
-fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
+pub(super) fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
     let folder = cluster.scratch().join(bucket);
     std::fs::create_dir(&folder)?;
     for number in 0..count {
@@ -247,7 +249,7 @@ fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
     Ok(())
 }
 
-fn check_files(cluster: &Cluster, seed: u64, flags: &[&str]) -> Result<()> {
+pub(super) fn check_files(cluster: &Cluster, seed: u64, flags: &[&str]) -> Result<()> {
     (0..FILES).try_for_each(|number| {
         let address = format!("dfs://kept/{number}");
         let read = cluster.dfsctl(["cat", address.as_str()].iter().chain(flags))?;
@@ -256,7 +258,7 @@ fn check_files(cluster: &Cluster, seed: u64, flags: &[&str]) -> Result<()> {
 }
 
 /// Fails unless the disks have so many replicas or shards, with so many copies each.
-fn on_disks(cluster: &Cluster, (pieces, each): (usize, usize), except: &[&str]) -> Result<()> {
+pub(super) fn on_disks(cluster: &Cluster, (pieces, each): (usize, usize), except: &[&str]) -> Result<()> {
     let copies: Vec<usize> = disks::copies(cluster, except)?.into_values().collect();
     ensure!(copies == vec![each; pieces], "the disks have {copies:?}, not {pieces} times {each}");
     Ok(())
@@ -269,7 +271,7 @@ fn at_least_two_replicas(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn settled(cluster: &Cluster, expected: (usize, usize), except: &[&str]) -> Result<()> {
+pub(super) fn settled(cluster: &Cluster, expected: (usize, usize), except: &[&str]) -> Result<()> {
     until("the chunks to be in place", PATIENCE, || on_disks(cluster, expected, except))?;
     at_rest(cluster).map(drop)
 }

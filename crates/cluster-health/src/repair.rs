@@ -1,8 +1,11 @@
-//! Why chunks are in the repair queue. These are no findings of the check, because the cluster mostly mends them by itself.
+//! Why chunks are in the repair queue. The cluster mostly mends them by itself, so the check names only the long wait of an outage.
 
 use dfs_proto::v1;
 
-use crate::{Finding, text};
+use crate::{Finding, Remedy, Step, lost_chunks, text, unreadable_chunks};
+
+/// While a third of the nodes are down, shards wait so many times `repair_delay_ms` for them.
+pub const OUTAGE_REPAIR_DELAYS: u64 = 10;
 
 /// What the leader's repair worker has met in the last seconds.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,21 +20,33 @@ pub struct RepairActivity {
     pub is_spreading: bool,
 }
 
+/// Whether a third of the nodes are down.
+pub fn is_outage(down: usize, up: usize) -> bool {
+    down > 0 && 2 * down >= up
+}
+
+/// For the check.
+pub(crate) fn of_outage(status: &v1::ClusterStatusResponse, activity: RepairActivity) -> Option<Finding> {
+    let waits = status.deficits > 0 && activity.has_delayed && !is_planned(status);
+    (waits && do_shards_wait_longer(status)).then(|| delayed(status))
+}
+
 /// At least one while chunks lack copies. What needs an operator comes first.
 pub(crate) fn reasons(status: &v1::ClusterStatusResponse, activity: RepairActivity) -> Vec<Finding> {
     if status.deficits == 0 {
         return Vec::new();
     }
     if status.paused_workers.iter().any(|pause| pause.name == "repair") {
-        let remedy = "`dfsctl cluster workers resume repair`";
+        let remedy = [Remedy::ResumeWorker.on("repair")];
         return vec![Finding::problem("repair_paused", "repair is paused", remedy)];
     }
     let mut found = Vec::new();
-    if status.lacking.iter().any(|count| count.present == 0) {
-        let remedy = "start the chunk servers that are down; `dfsctl cluster fsck` names the files";
+    let unreadable = unreadable_chunks(status);
+    if unreadable > 0 {
+        let remedy = lost_chunks::search(status);
         found.push(Finding::problem("repair_no_source", "some chunks have no copy to repair from", remedy));
     }
-    if activity.has_unplaced && status.lacking.iter().any(|count| count.present > 0) {
+    if activity.has_unplaced && status.lacking.iter().map(|count| count.chunks).sum::<u64>() > unreadable {
         found.push(no_target(status));
     }
     if activity.has_failed {
@@ -62,21 +77,44 @@ fn no_target(status: &v1::ClusterStatusResponse) -> Finding {
         status.nodes.iter().filter(takes_chunks).count(),
         status.nodes.len()
     );
-    let remedy = "start the chunk servers that are down, or add a disk with `dfsctl disk add DIR` (under `dfsctl serve`: one more folder)";
-    Finding::problem("repair_no_target", message, remedy)
+    let down = down(status);
+    let start = (!down.is_empty()).then(|| Remedy::StartServer.on_all(down));
+    Finding::problem(
+        "repair_no_target",
+        message,
+        Vec::from_iter(start.into_iter().chain([Remedy::AddDisk.step()])),
+    )
+}
+
+fn down(status: &v1::ClusterStatusResponse) -> Vec<&str> {
+    let down = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
+    down.map(|node| node.node_id.as_str()).collect()
+}
+
+fn is_planned(status: &v1::ClusterStatusResponse) -> bool {
+    status.nodes.iter().any(|node| node.state() == v1::NodeState::Down && node.maintenance_until_unix_ms > 0)
+}
+
+fn do_shards_wait_longer(status: &v1::ClusterStatusResponse) -> bool {
+    let up = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Up).count();
+    status.coded_chunks > 0 && is_outage(down(status).len(), up)
 }
 
 fn delayed(status: &v1::ClusterStatusResponse) -> Finding {
-    let down = || status.nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
-    let names: Vec<&str> = down().map(|node| node.node_id.as_str()).collect();
-    let remedy = if down().any(|node| node.maintenance_until_unix_ms > 0) {
-        "start them, or end the maintenance"
+    let begins = if is_planned(status) {
+        "when the maintenance ends".to_owned()
+    } else if do_shards_wait_longer(status) {
+        format!(
+            "after repair_delay_ms, and for shards after {OUTAGE_REPAIR_DELAYS} times that, because a third of the chunk servers \
+             are down"
+        )
     } else {
-        "start them. Otherwise repair begins after repair_delay_ms, or for shards once less than a third of the chunk servers \
-         are down"
+        "after repair_delay_ms".to_owned()
     };
+    let names = down(status);
     let message = format!("repair waits for chunk servers that may come back: {}", text::names(&names));
-    Finding::warning("repair_waits", message, remedy)
+    let otherwise = Step::manual(format!("otherwise repair begins {begins}"));
+    Finding::warning("repair_waits", message, [Remedy::StartServer.on_all(names), otherwise])
 }
 
 #[cfg(test)]

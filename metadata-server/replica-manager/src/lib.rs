@@ -7,7 +7,7 @@
 //! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`: how it addresses nodes,
 //!   and checks what they say. Puts and reads use these too.
 //! - `workers`: the background work of one leadership.
-//! - `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`, `repair_events`: what it tells operators.
+//! - `status`, `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`, `removal`, `repair_events`: what it tells operators.
 
 pub mod node_registry;
 
@@ -25,10 +25,13 @@ mod probe;
 mod rebalancing;
 mod recovery;
 mod registration;
+mod removal;
 mod repair_events;
 mod seam;
 mod settings;
 mod shard_receipts;
+mod silence;
+mod status;
 mod telemetry;
 mod workers;
 
@@ -39,8 +42,9 @@ pub use node_control::{NodeControl, NodeTarget, RangeResponse};
 pub use node_registry::heartbeats::LivenessTimes;
 pub use node_table::{NodeAt, NodeTable};
 pub use rebalancing::RebalanceRun;
+pub use removal::LossRisk;
 pub use repair_events::RepairEvent;
-pub use seam::{GroupStatus, Membership, MetadataLog, NodeSecrets, ScanMode, Seam, StateCheck, View};
+pub use seam::{GroupStatus, MetadataLog, NodeSecrets, ScanMode, Seam, StateCheck, View};
 pub use settings::{AUTO_DRAIN_MS, CHALLENGE_INTERVAL_MS, Settings, Timing};
 pub use shard_receipts::ReceiptScope;
 pub use telemetry::nodes_shown;

@@ -127,6 +127,11 @@ impl ReplicaManager {
         }
     }
 
+    /// The size of a page that would have so many rows.
+    pub(crate) fn page(&self, rows: usize) -> usize {
+        rows.min(self.timing.max_page_rows)
+    }
+
     pub fn now(&self) -> MonotonicMillis {
         self.clock.monotonic_millis()
     }

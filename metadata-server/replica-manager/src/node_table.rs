@@ -37,6 +37,11 @@ impl NodeAt {
         self.alive && self.row.state() == v1::NodeState::Up && !self.row.distrusted
     }
 
+    /// Whether it drains, and can confirm a copy that a chunk depends on.
+    pub(crate) fn is_leaving(&self) -> bool {
+        self.alive && self.row.state() == v1::NodeState::Draining
+    }
+
     /// Readers try nodes with a low value first. Below 4.
     fn reluctance(&self) -> u8 {
         match self.row.state() {

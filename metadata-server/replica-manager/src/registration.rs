@@ -11,6 +11,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::query;
 use tokio::time::Instant;
 
+use crate::removal::must_not_hide_last_copies;
 use crate::{LivenessTimes, NodeTarget, ReplicaManager};
 
 /// Of a path that a node names, so much is shown to operators.
@@ -27,7 +28,7 @@ pub(crate) fn founding_to_note(kv: &dyn KvRead) -> Result<bytes::Bytes, DfsError
     }
 }
 
-fn cluster_row(kv: &dyn KvRead) -> Result<v1::ClusterRow, DfsError> {
+pub(crate) fn cluster_row(kv: &dyn KvRead) -> Result<v1::ClusterRow, DfsError> {
     query::cluster(kv)?.ok_or_else(|| DfsError::new(ErrorCode::Unavailable, "the cluster is being made"))
 }
 
@@ -76,7 +77,7 @@ impl ReplicaManager {
         match &answer {
             Ok(_) => self.waiting.taken_in(&node),
             Err(refused) if refused.code == ErrorCode::NodeConflict => {
-                self.waiting.refused(&node, &address, &refused.message, self.now());
+                self.waiting.refused(&node, &address, refused, self.now());
             }
             Err(_) => {}
         }
@@ -116,6 +117,7 @@ impl ReplicaManager {
         if let Some(known) = &known {
             query::may_return(&known.row, cluster_row(&view)?.feature_level)?;
             query::may_be_replaced(&known.row, known.incarnation.chunks)?;
+            must_not_hide_last_copies(&view, &known.row)?;
         }
         let may_have_chunks = query::open_recovery(&view)?.is_some()
             && (known.is_some() || !query::has_joined_anew(&view, node.as_str())?);
@@ -237,11 +239,16 @@ impl ReplicaManager {
             ));
         }
         self.compare_history(node, &request, view.position());
-        let known = query::node(&view, node.as_str())?.map(|found| found.row);
+        let found = query::node(&view, node.as_str())?;
+        let (known, chunks) = found.map(|found| (found.row, found.incarnation.chunks)).unzip();
         let same = known.as_ref().filter(|row| row.incarnation == request.incarnation);
         // Checked here too, so that a server that asks every second does not fill the log.
         if let (Some(known), None) = (&known, same) {
             query::may_return(known, feature_level)?;
+            // At level 1, and for a directory that the state knows, apply has other rules.
+            if feature_level > 1 && query::node_by_incarnation(&view, incarnation)?.is_none() {
+                query::may_be_replaced(known, chunks.unwrap_or(0))?;
+            }
         }
         if let Some(same) = same {
             self.must_run_alone(node, incarnation, &same.address, &request.address).await?;

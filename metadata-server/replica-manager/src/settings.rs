@@ -47,6 +47,8 @@ pub struct Timing {
     pub inventory_interval_ms: u64,
     /// Between two rounds of challenges to one node; 0: there are none.
     pub challenge_interval_ms: u64,
+    /// Caps every page of rows. Only a simulation lowers it, so that its few chunks need cursors and a census.
+    pub max_page_rows: usize,
 }
 
 impl Timing {

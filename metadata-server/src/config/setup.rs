@@ -153,6 +153,7 @@ impl Settings {
                 repair_bytes_per_second: self.repair_bytes_per_second,
                 inventory_interval_ms: ms(self.inventory_interval_ms, limits::INVENTORY_INTERVAL_MS),
                 challenge_interval_ms: ms(self.challenge_interval_ms, replica_manager::CHALLENGE_INTERVAL_MS),
+                max_page_rows: usize::MAX,
             },
             tick_ms: ms(self.tick_ms, limits::TICK_MS),
             signing_key_ms: ms(self.signing_key_ms, limits::SIGNING_KEY_MS),

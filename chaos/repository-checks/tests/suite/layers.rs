@@ -33,7 +33,11 @@ const EDGES: &[(&str, u32, &[&str])] = &[
         3,
         &["atomic-file", "dfs-types", "dfs-proto", "metadata-core", "transport", "server-kit", "traces"],
     ),
-    ("replica-manager", 3, &["dfs-types", "dfs-proto", "metadata-core", "chunk-format", "background-work"]),
+    (
+        "replica-manager",
+        3,
+        &["dfs-types", "dfs-proto", "metadata-core", "chunk-format", "background-work", "cluster-health"],
+    ),
     (
         "metadata-server-service",
         4,
@@ -245,6 +249,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
             "dfs-proto",
             "background-work",
             "chunk-format",
+            "cluster-health",
             "metadata-core",
             "model-check",
             "replica-manager",

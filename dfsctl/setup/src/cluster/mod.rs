@@ -6,6 +6,8 @@ mod balance;
 mod certificates;
 mod check;
 mod content_report;
+mod dropped_writes;
+mod end_recovery;
 mod fsck;
 pub mod health;
 pub mod join;
@@ -19,6 +21,7 @@ mod workers;
 
 use clap::Subcommand;
 use dfs_client::v1;
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
@@ -57,7 +60,7 @@ enum ClusterCommand {
     },
     Restore(restore::RestoreArgs),
     Recover(recover::RecoverArgs),
-    EndRecovery(recover::EndRecoveryArgs),
+    EndRecovery(end_recovery::EndRecoveryArgs),
     /// List, add and remove metadata servers
     Members {
         #[command(subcommand)]
@@ -106,7 +109,7 @@ enum PublicAccessCommand {
 enum FeatureLevelCommand {
     /// Raise it by one, if every metadata server supports that. This cannot be undone
     #[command(after_help = "Example: dfsctl cluster feature-level raise")]
-    Raise,
+    Raise(Countdown),
 }
 
 #[derive(Subcommand, Debug)]
@@ -127,7 +130,17 @@ enum MembersCommand {
     /// Take a metadata server out for good. Stop it afterwards
     ///
     /// Its certificate still counts. If somebody else could have its key, revoke it with `dfsctl cluster certificates`.
-    Remove { name: String },
+    #[command(
+        after_help = "Example: dfsctl cluster members remove m3\n         dfsctl cluster members remove m3 --discard-newer    (m1 and m2 were put back on purpose)"
+    )]
+    Remove {
+        name: String,
+        /// After the others went back in time: give up the writes that only this one has
+        #[arg(long)]
+        discard_newer: bool,
+        #[command(flatten)]
+        countdown: Countdown,
+    },
 }
 
 pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
@@ -157,12 +170,12 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
         ClusterCommand::Backup(_) | ClusterCommand::BackupSchedule { .. } => unreachable!("they ran above"),
         ClusterCommand::Restore(args) => restore::run(args, context).await,
         ClusterCommand::Recover(args) => recover::run(args, context).await,
-        ClusterCommand::EndRecovery(args) => recover::end(args, context).await,
+        ClusterCommand::EndRecovery(args) => end_recovery::run(args, context).await,
         ClusterCommand::Status => status::run(&client, context).await,
         ClusterCommand::Check => check::run(&client, context).await,
         ClusterCommand::FeatureLevel { command } => {
             let mut status = client.status().await?;
-            if let Some(FeatureLevelCommand::Raise) = command {
+            if let Some(FeatureLevelCommand::Raise(countdown)) = command {
                 let next = status.feature_level.saturating_add(1);
                 if status.feature_level_supported == status.feature_level {
                     let message = format!(
@@ -171,6 +184,10 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
                     );
                     return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
                 }
+                let plan = format!(
+                    "This will raise the feature level to {next}. Older releases cannot run the cluster then."
+                );
+                countdown.announce(context, &plan).await?;
                 status.feature_level = client.raise_feature_level(next).await?.level;
             }
             let value = json!({
@@ -199,7 +216,13 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
                     context.set_interrupt_message(join::interrupted(&name));
                     join::take_in(&client, &name, address.as_deref().unwrap_or(""), context.output).await?
                 }
-                MembersCommand::Remove { name } => {
+                MembersCommand::Remove { name, discard_newer: true, countdown } => {
+                    dropped_writes::give_up_member(&client, &name, countdown, context).await?
+                }
+                MembersCommand::Remove { name, countdown, .. } => {
+                    if let Some(plan) = join::removal_plan(&client.members().await?.members, &name) {
+                        countdown.announce(context, &plan).await?;
+                    }
                     client.remove_member(&name).await.map_err(join::with_hint)?
                 }
             };
@@ -252,6 +275,10 @@ pub(super) fn members(members: &[v1::Member]) -> String {
                         format::size(of.total_bytes)
                     )
                 }
+                None if member.write_stalled_ms > 0 => {
+                    format!("{}: disk hangs", admin_json::member_role(member))
+                }
+                None if member.lagging => format!("{}: lags", admin_json::member_role(member)),
                 None => admin_json::member_role(member).to_owned(),
             },
             member.address.clone(),

@@ -5,7 +5,7 @@ use cluster_health::machines::distinct_file_systems;
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use serde_json::json;
 
-use super::{health, level, members, public_access, recover, workers};
+use super::{end_recovery, health, level, members, public_access, workers};
 use crate::bucket_conversion::obstacle_text;
 use crate::{CliError, Context, format, node, table};
 
@@ -46,7 +46,7 @@ fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String
         ("level", level(status)),
         ("public", public_access(status.strangers_forbidden).to_owned()),
     ];
-    let recovery = status.recovery.as_ref().map(|open| recover::described(open, status.nodes.len()));
+    let recovery = status.recovery.as_ref().map(|open| end_recovery::described(open, status.nodes.len()));
     let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
     let head = head.chain(status.coding_obstacles.iter().map(|one| ("coding waits", obstacle_text(one))));
     let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));

@@ -6,13 +6,14 @@
 
 use dfs_proto::v1;
 
-use super::ctx::{Ctx, OpResult};
+use super::ctx::{Ctx, Fault, OpResult};
 use crate::rights::Operation;
+use crate::rows::ChunkKey;
 use crate::rows::chunks::Chunks;
 use crate::rules::chunks::{key_of, location, note_location, settle};
-use crate::rules::features::RELEASE_0_5;
+use crate::rules::features::{RELEASE_0_5, RELEASE_0_11};
 use crate::rules::forms::{self, Check};
-use crate::rules::purges::{fit, order_purge};
+use crate::rules::purges::{OnDraining, fit, order_purge};
 use crate::rules::recovery;
 
 pub(super) fn check(c: &v1::AddLocations) -> Check {
@@ -32,7 +33,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AddLocations) -> OpResult {
         if unused && !deletes {
             continue;
         }
-        let Ok(number) = fit(ctx, key, stored)? else { continue };
+        let on_draining = on_draining(ctx, key, &before, stored)?;
+        let Ok(number) = fit(ctx, key, stored, on_draining)? else { continue };
         let mut row = before.clone();
         if unused {
             // A copy that is listed is deleted together with the chunk.
@@ -51,6 +53,24 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AddLocations) -> OpResult {
         }
     }
     Ok(v1::CommandResult { count, ..Default::default() })
+}
+
+/// A drain must end, so its node gets a new location only if the chunk may depend on it.
+fn on_draining(
+    ctx: &mut Ctx<'_>,
+    key: ChunkKey,
+    row: &v1::ChunkRow,
+    stored: &v1::StoredAt,
+) -> Result<OnDraining, Fault> {
+    let Some(number) = ctx.incarnation_number(&stored.node_id, &stored.incarnation)? else {
+        return Ok(OnDraining::Refuse);
+    };
+    if row.refs.is_empty() || !ctx.holder(number)?.leaves() || ctx.feature_level()? < RELEASE_0_11 {
+        return Ok(OnDraining::Refuse);
+    }
+    let is_listed = row.locations.iter().any(|location| location.incarnation_number == number);
+    let is_needed = is_listed || recovery::is_open(ctx)? || ctx.view(key, row)?.present == 0;
+    Ok(if is_needed { OnDraining::List } else { OnDraining::Refuse })
 }
 
 #[cfg(test)]
@@ -77,6 +97,27 @@ mod tests {
         assert_eq!(world.ok(CLUSTER, used).count, 1);
         assert_eq!(world.counters().deficits, 0);
         assert_eq!(world.ok(CLUSTER, again).count, 0, "nothing new in it");
+    }
+
+    /// After a restore the only copies were on nodes that the state knew as drained, and stayed unlisted.
+    #[test]
+    fn a_draining_node_gets_a_location_only_for_a_chunk_that_may_depend_on_it() {
+        for (level, listed) in [(RELEASE_0_11, 1), (RELEASE_0_11 - 1, 0)] {
+            let (mut world, ann, bucket) = World::at_level(level).and_nodes(&["a", "b", "c"], 2);
+            world.file(ann, &bucket, "a", &[1, 2], &["n1", "n2"]);
+            world.set_state("n3", v1::NodeState::Draining);
+            let add = |world: &mut World, n: u8| {
+                let changes = vec![change(world.chunk_key(ann, n), world.at("n3"))];
+                world.ok(CLUSTER, Kind::AddLocations(v1::AddLocations { changes })).count
+            };
+            world.set_state("n1", v1::NodeState::Down);
+            assert_eq!(add(&mut world, 1), 0, "n2 has a copy");
+            world.set_state("n2", v1::NodeState::Down);
+            assert_eq!(add(&mut world, 1), listed, "the chunk is lost");
+            world.set_state("n2", v1::NodeState::Up);
+            world.ok(CLUSTER, Kind::BeginRecovery(v1::BeginRecovery { from_backup: true }));
+            assert_eq!(add(&mut world, 2), listed, "the copy on n2 may be gone");
+        }
     }
 
     /// A node had room for one more chunk, and a copy of a deleted one took it. So the last chunk that lacked a copy

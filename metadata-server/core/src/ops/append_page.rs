@@ -24,7 +24,7 @@ use crate::rows::{ChunkKey, RowError};
 use crate::rules::chunks::{self, settle};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_4, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::purges::{Unfit, fit};
+use crate::rules::purges::{OnDraining, Unfit, fit};
 use crate::rules::stripes::OfferedStripe;
 use crate::rules::{buckets, default_copies, recovery, upload_links, uploads, usage};
 
@@ -198,7 +198,7 @@ fn reference(
     };
     let mut too_old = 0;
     for stored in shown.stored {
-        match fit(ctx, key, stored)? {
+        match fit(ctx, key, stored, OnDraining::Refuse)? {
             Ok(number) => {
                 // The receipt is newer than the copy that somebody missed. The node stored the chunk once more.
                 if let Some(listed) = chunks::location(&mut row, number)
@@ -222,7 +222,10 @@ fn reference(
     }
     let spread = policy.min_ack as usize;
     let mut is_durable = copies >= policy.min_ack && ctx.are_enough_domains(domains, spread)?;
-    let offer = shown.stripe.map(|stripe| OfferedStripe::new(ctx, key, &row, stripe)).transpose()?;
+    let offer = shown
+        .stripe
+        .map(|stripe| OfferedStripe::new(ctx, key, &row, stripe, OnDraining::Refuse))
+        .transpose()?;
     let offer = offer.flatten().filter(|offer| offer.suits(&row));
     let stripe = match &offer {
         Some(offer) => Some(offer.view.clone()),

@@ -73,6 +73,12 @@ impl RecheckPlanner {
         Self::with_limits(repair_delay_ms, LIMITS)
     }
 
+    /// With no page, batch or backlog above so many rows.
+    pub fn with_max_rows(repair_delay_ms: u64, rows: usize) -> Self {
+        let [page, batch, backlog] = [LIMITS.page, LIMITS.batch, LIMITS.backlog].map(|limit| limit.min(rows));
+        Self::with_limits(repair_delay_ms, RecheckLimits { page, batch, backlog })
+    }
+
     pub(crate) fn with_limits(repair_delay_ms: u64, limits: RecheckLimits) -> Self {
         let backlog = Backlog::new(limits.backlog);
         Self { repair_delay_ms, limits, scans: BTreeMap::new(), proposing: None, backlog, turn: 0 }

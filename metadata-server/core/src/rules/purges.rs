@@ -3,6 +3,7 @@
 
 use dfs_proto::v1;
 
+use super::features::RELEASE_0_11;
 use super::lower;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::purged::{PendingPurges, Purged, PurgedByPosition};
@@ -18,20 +19,30 @@ pub(crate) enum Unfit {
     Epoch,
 }
 
+/// What becomes of the receipt of a node that drains.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnDraining {
+    Refuse,
+    /// From level 11 on. The copy may be the last one, and once it is listed the drain carries it away.
+    List,
+}
+
 /// Decides whether a receipt adds a copy, and returns the number of its incarnation. The incarnation must be
-/// the node's current one, and the node neither draining nor removed. The epoch must not be older than the
+/// the node's current one, and the node must take it. The epoch must not be older than the
 /// floor, the last purge of this chunk there, and the registration of the incarnation. It must not be from the
 /// future either.
 pub(crate) fn fit(
     ctx: &mut Ctx<'_>,
     key: ChunkKey,
     stored: &v1::StoredAt,
+    on_draining: OnDraining,
 ) -> Result<Result<u32, Unfit>, Fault> {
     let Some(number) = ctx.incarnation_number(&stored.node_id, &stored.incarnation)? else {
         return Ok(Err(Unfit::Node));
     };
+    let may_drain = on_draining == OnDraining::List && ctx.feature_level()? >= RELEASE_0_11;
     let holder = ctx.holder(number)?;
-    if !holder.accepts() {
+    if !(holder.accepts() || (may_drain && holder.leaves())) {
         return Ok(Err(Unfit::Node));
     }
     let since = holder.since;

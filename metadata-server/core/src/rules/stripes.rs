@@ -9,7 +9,8 @@ use dfs_types::erasure::MIN_CODED_BYTES;
 use dfs_types::{ChunkId, ErasureCode};
 
 use super::chunks::{note_location, settle_row};
-use super::{lower, purges};
+use super::lower;
+use super::purges::{self, OnDraining};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::policy::{code_of, strongest};
 use crate::query::{ShardView, StripeView};
@@ -100,6 +101,7 @@ impl OfferedStripe {
         key: ChunkKey,
         row: &v1::ChunkRow,
         offer: &v1::NewStripe,
+        on_draining: OnDraining,
     ) -> Result<Option<Self>, Fault> {
         let shape = offer.shape.clone().expect("checked");
         let (code, ids) = shape.parse()?;
@@ -117,7 +119,7 @@ impl OfferedStripe {
             for stored in
                 offer.stored.iter().filter(|at| at.index == index).filter_map(|at| at.stored.as_ref())
             {
-                if let Ok(number) = purges::fit(ctx, shard, stored)? {
+                if let Ok(number) = purges::fit(ctx, shard, stored, on_draining)? {
                     note_location(&mut after, number, stored.epoch);
                 }
             }

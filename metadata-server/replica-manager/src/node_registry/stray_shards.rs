@@ -28,6 +28,10 @@ struct ByChunk {
     chunks: BTreeMap<ChunkKey, BTreeSet<StrayShard>>,
     /// From this chunk on none is kept. So those that are kept have the shards of all nodes.
     ceiling: Option<ChunkKey>,
+    /// How many nodes a recovery has counted. Each may have shown that a chunk needs its shards.
+    round: u64,
+    /// The chunks that were not tried since the last of them.
+    untried: BTreeSet<ChunkKey>,
 }
 
 impl StrayShards {
@@ -57,8 +61,36 @@ impl StrayShards {
             .collect()
     }
 
+    /// A recovery has counted another node, and waits until each chunk was tried again.
+    pub fn begin_round(&self) {
+        let mut known = self.lock();
+        known.round += 1;
+        known.untried = known.chunks.keys().copied().collect();
+    }
+
+    pub fn round(&self) -> u64 {
+        self.lock().round
+    }
+
+    /// A try has ended that began in this round.
+    pub fn tried(&self, chunk: &ChunkKey, round: u64) {
+        let mut known = self.lock();
+        if known.round == round {
+            known.untried.remove(chunk);
+        }
+    }
+
+    /// The nodes with the shards of one chunk that this round has not tried.
+    pub fn awaited_nodes(&self) -> BTreeSet<NodeId> {
+        let known = self.lock();
+        let shards = known.untried.iter().find_map(|chunk| known.chunks.get(chunk));
+        shards.into_iter().flatten().map(|shard| shard.node.clone()).collect()
+    }
+
     pub fn forget(&self, chunk: &ChunkKey) {
-        self.lock().chunks.remove(chunk);
+        let mut known = self.lock();
+        known.chunks.remove(chunk);
+        known.untried.remove(chunk);
     }
 
     /// True once, when some were left out and there is room for them now.

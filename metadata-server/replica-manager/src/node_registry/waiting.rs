@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard};
 
 use dfs_types::limits::{MAX_NODES, NODE_SUSPECT_MS};
-use dfs_types::{MonotonicMillis, NodeId};
+use dfs_types::{DfsError, MonotonicMillis, NodeId};
 
 /// One server that was refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -13,6 +13,8 @@ pub struct WaitingServer {
     pub address: String,
     /// Why it was refused, and what an operator can do.
     pub why: String,
+    /// The stable word for that.
+    pub reason: String,
     /// When it began to ask.
     pub since: MonotonicMillis,
     last: MonotonicMillis,
@@ -36,14 +38,15 @@ impl WaitingServers {
         self.servers.lock().expect("the list is never left half written")
     }
 
-    pub fn refused(&self, node: &NodeId, address: &str, why: &str, now: MonotonicMillis) {
+    pub fn refused(&self, node: &NodeId, address: &str, error: &DfsError, now: MonotonicMillis) {
         let mut servers = self.lock();
         servers.retain(|_, server| server.waits(now));
         if servers.len() >= MAX_NODES && !servers.contains_key(node) {
             return;
         }
         let since = servers.get(node).map_or(now, |server| server.since);
-        let server = WaitingServer { address: address.to_owned(), why: why.to_owned(), since, last: now };
+        let (why, reason) = (error.message.clone(), error.reason());
+        let server = WaitingServer { address: address.to_owned(), why, reason, since, last: now };
         servers.insert(node.clone(), server);
     }
 
@@ -89,13 +92,14 @@ mod tests {
     #[test]
     fn a_server_waits_as_long_as_it_asks() {
         let (servers, node) = (WaitingServers::default(), NodeId::new("n1").unwrap());
-        servers.refused(&node, "n1:3001", "empty", 1_000);
-        servers.refused(&node, "n1:3001", "empty", 5_000);
+        let empty = DfsError::new(dfs_types::ErrorCode::NodeConflict, "empty");
+        servers.refused(&node, "n1:3001", &empty, 1_000);
+        servers.refused(&node, "n1:3001", &empty, 5_000);
         let server = servers.get(&node, 9_000).unwrap();
         assert_eq!((server.since, server.why.as_str()), (1_000, "empty"));
         assert!(servers.all(5_000 + NODE_SUSPECT_MS).is_empty());
         // It came back after a while: it waits since then.
-        servers.refused(&node, "n1:3001", "empty", 60_000);
+        servers.refused(&node, "n1:3001", &empty, 60_000);
         assert_eq!(servers.get(&node, 60_000).unwrap().since, 60_000);
         servers.has_older_chunks(&node, 60_000);
         assert_eq!(servers.with_older_chunks(60_000), std::slice::from_ref(&node));

@@ -167,7 +167,8 @@ impl Work for AutoDrain {
         if must_wait(&view)? {
             return Ok(self.timing.pause());
         }
-        let page = query::chunks_of_node(&view, run.at.row.incarnation_number, run.after, ROUND)?;
+        let page =
+            query::chunks_of_node(&view, run.at.row.incarnation_number, run.after, self.manager.page(ROUND))?;
         drop(view);
         if !page.iter().all(|chunk| run.trial.place(chunk)) {
             tracing::warn!(
@@ -180,7 +181,7 @@ impl Work for AutoDrain {
             self.disks.entry(run.at.incarnation).or_default().backoff_until = now.saturating_add(rest);
             return Ok(self.timing.pause());
         }
-        if let Some(last) = page.last().filter(|_| page.len() == ROUND) {
+        if let Some(last) = page.last().filter(|_| page.len() == self.manager.page(ROUND)) {
             run.after = Some(last.key);
             self.dry_run = Some(run);
             return Ok(Next::After(began.elapsed()));

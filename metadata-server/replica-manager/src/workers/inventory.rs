@@ -208,6 +208,9 @@ impl Inventory {
         }
         registry.compared(&walk.node, walk.incarnation);
         if let Some(unclaimed) = walk.unclaimed {
+            if !self.manager.unclaimed.is_counted(&walk.node) {
+                self.manager.strays.begin_round();
+            }
             self.manager.unclaimed.note(&walk.node, unclaimed);
         }
     }

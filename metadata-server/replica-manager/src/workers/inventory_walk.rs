@@ -139,10 +139,11 @@ pub(super) async fn page(
     {
         return strike(manager, &at, walk, left, &view).await;
     }
+    let rows = manager.page(PAGE);
     let request = v1::InventoryRequest {
         incarnation: at.incarnation.to_vec().into(),
         after: walk.after.map(Into::into),
-        limit: PAGE as u32,
+        limit: rows as u32,
     };
     let asked = Instant::now();
     let answer = manager.nodes.inventory(&at.target(), request, PAGE_LIMIT).await?;
@@ -152,7 +153,7 @@ pub(super) async fn page(
     let lot = u128::from_le_bytes(manager.draw16()) as usize;
     let comparing = manager.scan("comparing inventories", move || {
         let began = Instant::now();
-        let (mut compared, listed) = compared(&view, number, after, &answer)?;
+        let (mut compared, listed) = compared(&view, number, after, rows, &answer)?;
         check_rows(&view, number, &listed, &compared.absent, lot)?;
         compared.orphans.retain(|_| is_counting);
         let suspects = (may_be_shards(&view, &compared.orphans)?, referenced(&view, &compared.orphans)?);
@@ -191,15 +192,16 @@ fn compared(
     view: &View,
     number: u32,
     after: Option<ChunkKey>,
+    rows: usize,
     answer: &v1::InventoryResponse,
 ) -> Result<(Compared, Vec<ListedCopy>), DfsError> {
     let floor = query::clock(view)?.epoch_floor;
-    let mut listed = query::listed_at(view, number, after, PAGE)?;
-    let found = answer.entries.iter().take(PAGE).map(read).collect::<Result<Vec<_>, _>>()?;
+    let mut listed = query::listed_at(view, number, after, rows)?;
+    let found = answer.entries.iter().take(rows).map(read).collect::<Result<Vec<_>, _>>()?;
     let mut compared = compare(
         after,
-        Page { items: &found, end: answer.end && answer.entries.len() <= PAGE },
-        Page { items: &listed, end: listed.len() < PAGE },
+        Page { items: &found, end: answer.end && answer.entries.len() <= rows },
+        Page { items: &listed, end: listed.len() < rows },
         floor,
     )?;
     let mut lacking = Vec::new();
@@ -334,7 +336,7 @@ async fn note(
     }
     walk.listed += compared.listed;
     walk.absent += compared.absent.len() as u64;
-    let room = MAX_ABSENT_KEPT.saturating_sub(walk.missing.len());
+    let room = manager.page(MAX_ABSENT_KEPT).saturating_sub(walk.missing.len());
     walk.missing.extend(compared.absent.iter().take(room));
     walk.unsettled = compared.suspicious;
     walk.unsettled.extend(compared.spare);

@@ -58,8 +58,8 @@ impl LostChunks {
         // A node that is back may have what all others lack.
         let table = NodeTable::load(&self.manager, &view)?;
         self.resting.look(nodes_to_ask(&self.manager, &table));
-        let page = query::lost_page(&view, self.after, ROUND)?;
-        self.after = page.last().filter(|_| page.len() == ROUND).map(|last| last.key);
+        let page = query::lost_page(&view, self.after, self.manager.page(ROUND))?;
+        self.after = page.last().filter(|_| page.len() == self.manager.page(ROUND)).map(|last| last.key);
         let now = self.manager.now();
         let lost_shards: Vec<ChunkView> = page
             .iter()
@@ -96,8 +96,10 @@ impl Work for LostChunks {
             match saved {
                 Ok(Some(change)) => {
                     let changes = vec![change];
-                    self.manager.propose(Kind::AddLocations(v1::AddLocations { changes })).await?;
-                    self.resting.forget(&key);
+                    if self.manager.propose(Kind::AddLocations(v1::AddLocations { changes })).await?.count > 0
+                    {
+                        self.resting.forget(&key);
+                    }
                 }
                 Ok(None) => {}
                 Err(error) => {
@@ -158,7 +160,10 @@ async fn save(
     tries: usize,
 ) -> Result<Option<v1::LocationChange>, DfsError> {
     let key = chunk.key;
-    for at in found.good.iter().filter_map(|node| table.get(node)) {
+    let mut good: Vec<&NodeAt> = found.good.iter().filter_map(|node| table.get(node)).collect();
+    // Below feature level 11, apply lists no copy on a node that drains.
+    good.sort_by_key(|at| at.is_leaving());
+    for at in good {
         let view = manager.view()?;
         if let Ok(Some(change)) = manager.touch(table, at, &key, &view).await {
             tracing::warn!(node = %at.node, chunk = %key.chunk, "found a good copy that no list had: it counts again");
@@ -167,7 +172,8 @@ async fn save(
     }
     let quarantined: Vec<&NodeAt> = found.quarantined.iter().filter_map(|node| table.get(node)).collect();
     // Each try takes another node, because the disk of one of them may be what spoils the result.
-    let able: Vec<&NodeAt> = quarantined.iter().copied().filter(|at| at.takes_chunks()).collect();
+    let able: Vec<&NodeAt> =
+        quarantined.iter().copied().filter(|at| at.takes_chunks() || at.is_leaving()).collect();
     let Some(target) = able.get(tries % able.len().max(1)) else { return Ok(None) };
     merge(manager, table, term, chunk, target, &quarantined).await.map(Some)
 }

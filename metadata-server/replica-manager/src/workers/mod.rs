@@ -37,6 +37,7 @@ use futures::future::BoxFuture;
 use metadata_core::query;
 
 use self::marked_ranges::MarkedRanges;
+pub(crate) use self::stray_shards::STRAY_SHARDS_WORKER;
 use crate::ReplicaManager;
 
 impl ReplicaManager {
@@ -61,7 +62,7 @@ impl ReplicaManager {
         }
         start!("repair", repair::Repair::new(manager(), timing, term, pace.clone()));
         start!("recode", recode::Recode::new(manager(), timing, term, pace.clone()));
-        start!("stray-shards", stray_shards::StrayShardCheck::new(manager(), timing, term));
+        start!(STRAY_SHARDS_WORKER, stray_shards::StrayShardCheck::new(manager(), timing, term));
         start!("domain-balance", domain_balance::DomainBalance::new(mover(), crowded.clone()));
         start!(query::REBALANCE_WORKER, rebalance::Rebalance::new(mover()));
         start!("lost-chunks", lost_chunks::LostChunks::new(manager(), timing, term));

@@ -18,15 +18,18 @@ pub struct Recheck {
 
 impl Recheck {
     pub fn new(manager: Arc<ReplicaManager>, timing: Timing) -> Self {
-        Self { manager, timing, planner: RecheckPlanner::new(timing.repair_delay_ms) }
+        Self { manager, timing, planner: planner(timing) }
     }
+}
+
+fn planner(timing: Timing) -> RecheckPlanner {
+    RecheckPlanner::with_max_rows(timing.repair_delay_ms, timing.max_page_rows)
 }
 
 impl Work for Recheck {
     async fn step(&mut self) -> Result<Next, DfsError> {
         let (view, now) = (self.manager.view()?, self.manager.now());
-        let mut planner =
-            std::mem::replace(&mut self.planner, RecheckPlanner::new(self.timing.repair_delay_ms));
+        let mut planner = std::mem::replace(&mut self.planner, planner(self.timing));
         let scanning = self.manager.scan("rechecking a node", move || {
             let step = planner.step(&view, now);
             (planner, step)

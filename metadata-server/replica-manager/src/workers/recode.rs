@@ -172,8 +172,8 @@ impl Work for Recode {
         if query::counters(&view)?.recodings == 0 || self.manager.log.status().member_out_of_space.is_some() {
             return Ok(self.timing.pause());
         }
-        let mut page = query::recodings_page(&view, self.after, PAGE)?;
-        let next_page = page.last().filter(|_| page.len() == PAGE).map(|last| last.key);
+        let mut page = query::recodings_page(&view, self.after, self.manager.page(PAGE))?;
+        let next_page = page.last().filter(|_| page.len() == self.manager.page(PAGE)).map(|last| last.key);
         let (table, domains) = (NodeTable::load(&self.manager, &view)?, query::domains_in_cluster(&view)?);
         drop(view);
         let (now, able) = (self.manager.now(), nodes_to_ask(&self.manager, &table));

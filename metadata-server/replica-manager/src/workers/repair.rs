@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use background_work::{Next, Work};
+use cluster_health::{OUTAGE_REPAIR_DELAYS, is_outage};
 use dfs_proto::v1;
 use dfs_proto::v1::NodeState;
 use dfs_proto::v1::command::Kind;
@@ -94,6 +95,7 @@ impl Repair {
     fn due(&mut self, view: &View, table: &NodeTable) -> Result<(Vec<Deficit>, bool), DfsError> {
         let now = self.manager.moment(view)?;
         let round = (table.iter().count() * ROUND_PER_NODE).clamp(LEAST_ROUND, LARGEST_ROUND);
+        let round = self.manager.page(round);
         let place = |deficit: &Deficit| (deficit.priority, deficit.chunk.key);
         let behind = |page: &[Deficit]| page.last().filter(|_| page.len() == round).map(place);
         let mut page = query::deficits_page(view, None, round)?;
@@ -322,6 +324,12 @@ fn waits(deficit: &Deficit, table: &NodeTable, now: v1::Moment, delay_ms: u64) -
         let counting = chunk.copies.iter().filter(|copy| copy.counts());
         chunk.stripe.is_some() || counting.map(|copy| &copy.holder.domain).collect::<BTreeSet<_>>().len() > 1
     };
+    // A shard costs k reads. With a third of the nodes down that loads the others most when they can take it least, and such an
+    // outage is mostly a reboot. But it may be one dead machine of three, so the wait is only longer.
+    let in_state = |state| table.iter().filter(|at| at.row.state() == state).count();
+    let waits_longer =
+        chunk.own_stripe().is_some() && is_outage(in_state(NodeState::Down), in_state(NodeState::Up));
+    let delay_ms = delay_ms.saturating_mul(if waits_longer { OUTAGE_REPAIR_DELAYS } else { 1 });
     let back_soon = |copy: &CopyView| {
         let down = |at: &NodeAt| {
             let is_recent = now.cluster_ms < at.row.state_since_ms.saturating_add(delay_ms);
@@ -331,11 +339,7 @@ fn waits(deficit: &Deficit, table: &NodeTable, now: v1::Moment, delay_ms: u64) -
         !copy.doubted && table.holder(copy).is_some_and(down)
     };
     let hoped = chunk.copies_where(|_, copy| copy.counts() || back_soon(copy));
-    // A shard costs k reads. With a third of the nodes down that would load the others most when they can take it least.
-    let in_state = |state| table.iter().filter(|at| at.row.state() == state).count();
-    let is_outage =
-        || chunk.own_stripe().is_some() && 2 * in_state(NodeState::Down) >= in_state(NodeState::Up);
-    chunk.present > 1 && (hoped >= chunk.wanted || is_outage())
+    chunk.present > 1 && hoped >= chunk.wanted
 }
 
 /// Asks a node how its copy of a chunk is, and acts on what it says. False if nothing was settled: the node does
@@ -357,7 +361,10 @@ async fn settle(
             let view = manager.view()?;
             match manager.touch(table, at, key, &view).await {
                 Ok(Some(change)) => {
-                    manager.propose(Kind::AddLocations(v1::AddLocations { changes: vec![change] })).await?;
+                    let changes = vec![change];
+                    let added = manager.propose(Kind::AddLocations(v1::AddLocations { changes })).await?;
+                    // Below feature level 11, apply clears no doubt on a node that drains.
+                    return Ok(added.count > 0 || !listed.is_some_and(|copy| copy.doubted));
                 }
                 // It went between the two questions.
                 Ok(None) => return Ok(false),
@@ -406,7 +413,7 @@ async fn settle_fault(manager: &ReplicaManager, node: &NodeId, key: ChunkKey) ->
     let Some(at) = table.get(node) else { return Ok(()) };
     let Some(copy) = copy else {
         // The copy is not listed. If it is good, it may be the one that the chunk lacks.
-        if chunk.present < chunk.wanted && at.takes_chunks() {
+        if chunk.present < chunk.wanted && (at.takes_chunks() || (chunk.present == 0 && at.is_leaving())) {
             settle(manager, &table, at, &key, None).await?;
         }
         return Ok(());

@@ -29,6 +29,7 @@ use super::split::{shard_ids, verify_shard, witness_request};
 use crate::node_registry::stray_shards::StrayShard;
 use crate::{GrantFor, NodeAt, NodeTable, ReceiptScope, ReplicaManager, Timing, View};
 
+pub(crate) const STRAY_SHARDS_WORKER: &str = "stray-shards";
 /// Chunks that are decoded at once.
 const PAGE: usize = 8;
 const DESCRIBE_LIMIT: Duration = Duration::from_secs(10);
@@ -248,8 +249,9 @@ fn one_of_each_index(strays: &[(&StrayShard, &NodeAt)]) -> Vec<ShardSource> {
 impl Work for StrayShardCheck {
     async fn step(&mut self) -> Result<Next, DfsError> {
         let strays = &self.manager.strays;
-        let mut page = strays.page(self.after, PAGE);
-        self.after = page.last().filter(|_| page.len() == PAGE).map(|(key, _)| *key);
+        let round = strays.round();
+        let mut page = strays.page(self.after, self.manager.page(PAGE));
+        self.after = page.last().filter(|_| page.len() == self.manager.page(PAGE)).map(|(key, _)| *key);
         let now = self.manager.now();
         page.retain(|(key, _)| self.backoff.is_over(key, now));
         let wants_more = strays.wants_more();
@@ -261,6 +263,7 @@ impl Work for StrayShardCheck {
                 if let Err(error) = &settled {
                     tracing::warn!(chunk = %key.chunk, code = %error.code, %error, "shards that the state does not know are kept");
                 }
+                strays.tried(key, round);
                 match settled {
                     Ok(true) => strays.forget(key),
                     Ok(false) => self.backoff.shortly(*key, now),

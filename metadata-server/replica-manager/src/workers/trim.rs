@@ -81,14 +81,14 @@ impl Trim {
                 None => return Ok(false),
             },
         };
-        let page = query::chunks_of_node(&view, walk.number, walk.after, ROUND)?;
+        let page = query::chunks_of_node(&view, walk.number, walk.after, self.manager.page(ROUND))?;
         drop(view);
         // The copy on a draining node is not counted in `present`.
         let replaced = page.iter().filter(|chunk| chunk.present >= chunk.wanted);
         let replaced: Vec<_> = replaced.map(|chunk| (chunk.key, walk.number)).collect();
         walk.trimmed += shed(&self.manager, &replaced).await?;
         match page.last() {
-            Some(last) if page.len() == ROUND => {
+            Some(last) if page.len() == self.manager.page(ROUND) => {
                 walk.after = Some(last.key);
                 self.walk = Some(walk);
             }

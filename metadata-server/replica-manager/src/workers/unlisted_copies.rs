@@ -39,18 +39,21 @@ pub(super) async fn keep_needed(
     if referenced.is_empty() {
         return Ok(view.position().0);
     }
-    // The copy of a chunk that is known to lack some goes to `repair::settle_faults`.
+    let in_recovery = query::open_recovery(&view)?.is_some();
     let (complete, lacking): (Vec<_>, Vec<_>) =
         referenced.into_iter().partition(|chunk| chunk.present >= chunk.wanted);
     let confirmed = confirm(manager, view, complete.iter().flat_map(ChunkView::pieces).collect()).await?;
-    let unconfirmed: Vec<ChunkKey> = complete
+    let mut unconfirmed: Vec<ChunkKey> = complete
         .iter()
         .filter(|chunk| chunk.copies_where(|key, copy| confirmed.has(key, copy)) < chunk.wanted)
         .map(|chunk| chunk.key)
         .collect();
     let kept: BTreeSet<&ChunkKey> = lacking.iter().map(|chunk| &chunk.key).chain(&unconfirmed).collect();
     orphans.retain(|key| !kept.contains(key));
-    if at.takes_chunks() {
+    // The copy of a chunk that is known to lack some goes to `repair::settle_faults`. A recovery cannot wait for that: it ends
+    // when the nodes are counted.
+    unconfirmed.extend(lacking.iter().filter(|_| in_recovery).map(|chunk| chunk.key));
+    if at.takes_chunks() || at.is_leaving() {
         list(manager, at, &unconfirmed).await?;
     }
     Ok(confirmed.epoch)
@@ -71,7 +74,9 @@ async fn list(manager: &ReplicaManager, at: &NodeAt, keys: &[ChunkKey]) -> Resul
         drop(view);
         if !changes.is_empty() {
             let copies = manager.propose(Kind::AddLocations(v1::AddLocations { changes })).await?.count;
-            tracing::warn!(node = %at.node, copies, "listed copies that no list had, because the listed ones were not confirmed");
+            if copies > 0 {
+                tracing::warn!(node = %at.node, copies, "listed copies that no list had, because the listed ones were not confirmed");
+            }
         }
     }
     Ok(())

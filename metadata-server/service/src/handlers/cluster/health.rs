@@ -3,11 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{MutexGuard, PoisonError};
 
-use cluster_health::{Audience, HealthFacts, HostNames, RepairActivity};
+use cluster_health::{Audience, HealthFacts, HostNames};
 use dfs_proto::v1;
-use dfs_types::{DfsError, NodeId};
+use dfs_types::DfsError;
 use metadata_core::query;
-use replica_manager::RepairEvent;
 
 use crate::pipeline::session::Session;
 use crate::pipeline::{Method, Operations};
@@ -63,17 +62,7 @@ impl Session {
                 ..Default::default()
             }
         };
-        facts.repair = RepairActivity {
-            has_copied: self.replicas().repair_has_met(RepairEvent::Copied),
-            has_failed: self.replicas().repair_has_met(RepairEvent::CopyFailed),
-            has_unplaced: self.replicas().repair_has_met(RepairEvent::Unplaced),
-            has_delayed: self.replicas().repair_has_met(RepairEvent::Delayed),
-            is_spreading: self.replicas().repair_has_met(RepairEvent::Spreading),
-        };
-        facts.host_names.extend(status.nodes.iter().filter_map(|node| {
-            let life = self.parts().registry.life(&NodeId::new(node.node_id.as_str()).ok()?)?;
-            (!life.machine.is_empty()).then(|| (node.node_id.clone(), life.machine))
-        }));
+        self.replicas().add_health_facts(status, &mut facts);
         if let Err(error) = Session::of_cluster(&self.operations, self.deadline).read_facts(&mut facts).await
         {
             facts.read_error = error.message;
@@ -88,13 +77,19 @@ impl Session {
     }
 
     /// The role alone does not say, because an administrator's credential may be restricted.
-    fn may_administer(&self) -> Result<(), DfsError> {
+    pub(super) fn may_administer(&self) -> Result<(), DfsError> {
         Method::GetEnrollment.require(&self.local()?, self.viewer()?)
     }
 
     async fn read_facts(&self, facts: &mut HealthFacts) -> Result<(), DfsError> {
         if query::master_key(&self.local()?)?.is_some_and(|row| row.done_position == 0) {
             facts.rotation_trouble.clone_from(&self.operations.rotation_trouble());
+        }
+        for (name, server) in self.replicas().waiting.all(self.operations.now()) {
+            if query::node(&self.local()?, name.as_str())?.is_none() {
+                let (node_id, waits_for) = (name.to_string(), server.why);
+                facts.unregistered_nodes.push(v1::NodeInfo { node_id, waits_for, ..Default::default() });
+            }
         }
         facts.certificates = self.list_certificates(v1::ListCertificatesRequest {}).await?.certificates;
         facts.enrollment = self.get_enrollment(v1::GetEnrollmentRequest {}).await?;

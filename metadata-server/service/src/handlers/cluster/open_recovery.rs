@@ -8,19 +8,6 @@ use metadata_core::query;
 use crate::pipeline::session::Session;
 
 impl Session {
-    pub(super) fn recovery_info(&self, open: &v1::RecoveryRow) -> v1::OpenRecovery {
-        let (nodes_counted, unclaimed) = self.replicas().unclaimed.sum();
-        v1::OpenRecovery {
-            position: open.position,
-            from_position: open.from_position,
-            from_backup: open.from_backup,
-            unix_ms: open.unix_ms,
-            kept_copies: unclaimed.copies,
-            kept_bytes: unclaimed.bytes,
-            nodes_counted,
-        }
-    }
-
     pub(crate) async fn end_recovery(
         &self,
         request: v1::EndRecoveryRequest,

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
-use dfs_types::{DfsError, ErrorCode, NodeId, RealmId};
+use dfs_types::{DfsError, ErrorCode, NodeId, RealmId, Step};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, CopyView, NodeView};
 use metadata_core::rows::ChunkKey;
@@ -50,49 +50,7 @@ impl Session {
     }
 
     pub(crate) fn node_info(&self, found: &NodeView) -> Result<v1::NodeInfo, DfsError> {
-        let at = self.replicas().node_at(found.row.clone())?;
-        let life = self.parts().registry.life(&at.node).filter(|life| life.incarnation == at.incarnation);
-        let current = life.as_ref().filter(|life| at.alive && life.disk_state != v1::DiskState::Unspecified);
-        let scrub = life.as_ref().and_then(|life| life.scrub.clone()).unwrap_or_default();
-        Ok(v1::NodeInfo {
-            node_id: found.row.node_id.clone(),
-            address: found.row.address.clone(),
-            incarnation: found.row.incarnation.clone(),
-            domain: found.row.domain.clone(),
-            zone: found.row.zone.clone(),
-            state: found.row.state,
-            is_alive: at.alive,
-            last_heartbeat_unix_ms: life.as_ref().map_or(0, |life| life.heard_unix_ms),
-            capacity: life.as_ref().map_or(found.row.capacity, |life| life.capacity),
-            used: life.as_ref().map_or(found.incarnation.bytes, |life| life.used),
-            free: current.map(|life| life.free),
-            reclaimable: current.map_or(0, |life| life.reclaimable),
-            disk_state: current.map_or(v1::DiskState::Unspecified, |life| life.disk_state).into(),
-            chunks: found.incarnation.chunks,
-            absent_chunks: life.as_ref().map_or(0, |life| life.absence.absent),
-            absence_held: life.as_ref().is_some_and(|life| life.absence.held),
-            distrusted: found.row.distrusted,
-            health_score: self.parts().registry.health_score(&at.node).filter(|_| at.alive),
-            degraded: at.alive && self.parts().registry.degraded().contains(&at.node),
-            proved_unix_ms: found.row.proved_unix_ms,
-            chunks_only_here: 0,
-            only_here_next: None,
-            device: life.as_ref().map(|life| life.device.clone()).unwrap_or_default(),
-            file_system: life.as_ref().map(|life| life.file_system.clone()).unwrap_or_default(),
-            maintenance_until_unix_ms: self.end_of_maintenance(&found.row)?,
-            program_replaced: life.as_ref().is_some_and(|life| life.program_replaced),
-            scrubbed_unix_ms: scrub.previous_started_unix_ms,
-            scrubbing_since_unix_ms: if scrub.cursor.is_some() { scrub.started_unix_ms } else { 0 },
-            scrubbed_chunks: scrub.chunks,
-            version: life.map_or_else(String::new, |life| life.version),
-            waits_for: self.waits_for(&at.node),
-        })
-    }
-
-    /// Why the cluster does not take in the server that runs under this name. Empty if it does, or if none runs.
-    fn waits_for(&self, node: &NodeId) -> String {
-        let server = self.replicas().waiting.get(node, self.operations.now());
-        server.map(|server| server.why).unwrap_or_default()
+        self.replicas().node_info(found)
     }
 
     pub async fn list_nodes(&self, _: v1::ListNodesRequest) -> Result<v1::ListNodesResponse, DfsError> {
@@ -103,7 +61,13 @@ impl Session {
         for (name, server) in self.replicas().waiting.all(self.operations.now()) {
             if !nodes.iter().any(|node| node.node_id == name.as_str()) {
                 let (node_id, address, waits_for) = (name.to_string(), server.address, server.why);
-                nodes.push(v1::NodeInfo { node_id, address, waits_for, ..Default::default() });
+                nodes.push(v1::NodeInfo {
+                    node_id,
+                    address,
+                    waits_for,
+                    waits_reason: server.reason,
+                    ..Default::default()
+                });
             }
         }
         Ok(v1::ListNodesResponse { nodes, position: view.position().0 })
@@ -122,7 +86,14 @@ impl Session {
             let (realm, id) = cursor.split_at(cursor.len().min(size_of::<RealmId>()));
             after = (!cursor.is_empty()).then(|| ChunkKey::from_slices(realm, id)).transpose()?;
         }
-        let (count, next) = self.scan(move |session| session.only_here(&view, number, after)).await?;
+        let looking = self.scan(move |session| {
+            let replicas = session.replicas();
+            let is_needed =
+                after.is_none() && replicas.may_have_last_copies(&found, &replicas.loss_risk(&view)?)?;
+            Ok((session.only_here(&view, number, after)?, is_needed))
+        });
+        let ((count, next), may_have_last_copies) = looking.await?;
+        info.may_have_last_copies = may_have_last_copies;
         let next = next.map(|key| [key.realm.to_vec(), key.chunk.to_vec()].concat()).unwrap_or_default();
         info.chunks_only_here = count;
         info.only_here_next = request.only_here_after.is_some().then(|| next.into());
@@ -152,6 +123,8 @@ impl Session {
                 ));
             }
             self.set_node_state(&request.mutation, &found, v1::NodeState::Up).await?;
+            // It may have copies that could not be listed while it drained.
+            self.parts().registry.wish_walk(&id);
         }
         self.node_info(&find(&self.local()?, &id)?)
     }
@@ -198,10 +171,19 @@ impl Session {
         if found.row.distrusted {
             // The next inventory would take the node's word for these copies, and end the alarm.
             if self.node_info(&found)?.absence_held {
-                let message = format!(
-                    "node {id} lacks copies that are still listed: bring them back, or run `dfsctl node confirm-loss {id}` first"
+                let message = format!("node {id} lacks copies that are still listed");
+                let remedy = format!(
+                    ": bring them back, or if they are lost for good, run `dfsctl node confirm-loss {id}` first"
                 );
-                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+                let error =
+                    DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("loss_unconfirmed");
+                return Err(error.with_remedy(
+                    remedy,
+                    [
+                        Step::new("mount_disk", &[id.as_str()]),
+                        Step::new("confirm_loss", &[id.as_str()]).only_if("right_disk"),
+                    ],
+                ));
             }
             self.propose(&request.mutation, Kind::TrustNode(v1::TrustNode { node_id: id.to_string() }))
                 .await?;
@@ -215,13 +197,8 @@ impl Session {
         request: v1::RemoveNodeRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let id = NodeId::new(request.node_id.as_str())?;
-        if query::open_recovery(&self.view().await?)?.is_some() {
-            let message = format!(
-                "a recovery is open, so node {id} may hold the only copies of chunks that the state does not list there; \
-                 if it drains, let them be listed with `dfsctl node resume {id}`; then `dfsctl cluster end-recovery`"
-            );
-            return Err(DfsError::new(ErrorCode::NodeConflict, message));
-        }
+        let (view, name) = (self.view().await?, id.to_string());
+        self.scan(move |session| session.replicas().may_remove(&view, &name)).await?;
         let kind = Kind::DropNode(v1::DropNode { node_id: id.to_string() });
         match self.propose(&request.mutation, kind).await {
             Ok(result) => {
@@ -251,8 +228,8 @@ impl Session {
         let view = self.local()?;
         let Some(found) = query::node(&view, id.as_str())? else { return Ok(refused) };
         if found.incarnation.chunks == 0 {
-            let next = format!("{}; empty it first: dfsctl node drain {id} --wait", refused.message);
-            return Ok(DfsError::new(refused.code, next));
+            let next = format!("; empty it first: dfsctl node drain {id} --wait");
+            return Ok(refused.with_remedy(next, [Step::new("drain_node", &[id.as_str()])]));
         }
         let alive = self.replicas().node_at(found.row.clone())?.alive;
         let (chunks, only_here) =
@@ -270,6 +247,8 @@ impl Session {
             (false, false) => format!("empty it first: dfsctl node drain {id} --wait"),
             (true, false) => format!("its drain is under way: dfsctl node drain {id} --wait"),
         };
-        Ok(DfsError::new(ErrorCode::NodeConflict, format!("{holds}; {next}")))
+        let action = if only_here > 0 && !alive { "start_server" } else { "drain_node" };
+        let error = DfsError::new(ErrorCode::NodeConflict, holds).with_reason("node_not_empty");
+        Ok(error.with_remedy(format!("; {next}"), [Step::new(action, &[id.as_str()])]))
     }
 }
