@@ -9,7 +9,8 @@ use crate::node::{Condition, StoredCopy, Trouble};
 use crate::profile::complete;
 use crate::run::{found_cluster, run};
 use crate::users::{self, File};
-use crate::world::{State, sleep_ms};
+use crate::world::{State, World, sleep_ms};
+use crate::{admin, convergence, leader, operator};
 
 /// It is large enough for an erasure code.
 const CHUNK: usize = CHUNKS - 1;
@@ -108,6 +109,69 @@ pub fn damaged_stray_shard_of_lost_chunk() -> History {
             }
         });
     })
+}
+
+/// A backup knows half of the nodes as drained. They are resumed, the others drain, and the backup is restored. Their copies
+/// stayed unlisted, and the check advised removing them. With `trouble` they cannot be listed for some minutes.
+pub fn restore_after_drains(code: Option<(u32, u32)>, trouble: Option<Trouble>) -> History {
+    run(0, |world| async move {
+        let (first, second) = (["n1", "n2", "n3"], ["n4", "n5", "n6"]);
+        let replicas = v1::Policy { target: 2, ..Default::default() };
+        six_nodes_with_a_file(&world, replicas).await;
+        first.iter().for_each(|name| admin::drain(&world, name).expect("it has joined"));
+        sleep_ms(30_000).await;
+        world.with(State::back_up);
+        first.iter().for_each(|name| admin::resume(&world, name).expect("it runs"));
+        second.iter().for_each(|name| admin::drain(&world, name).expect("it has joined"));
+        if let Some(numbers) = code {
+            world.with(|state| state.set_policy(0, complete(v1::Policy::coded(catalog::code(numbers)))));
+        }
+        sleep_ms(30_000).await;
+        world.with(|state| {
+            if let Some(trouble) = trouble {
+                (0..first.len()).for_each(|index| state.afflict(index, trouble, 180_000));
+            }
+            state.restore();
+            assert!(!state.safety(CHUNK).listed_pieces_suffice, "the chunk has moved");
+        });
+        leader::elect(&world);
+        world.spawn(operator::attend(world.clone()));
+        convergence::become_whole(&world).await;
+    })
+}
+
+/// Two of six nodes stay down, and a 2+2 stripe has lost one shard. It was never rebuilt, and the check did not say so.
+pub fn a_third_stays_down() -> History {
+    run(0, |world| async move {
+        six_nodes_with_a_file(&world, v1::Policy::coded(catalog::code((2, 2)))).await;
+        world.with(|state| {
+            for is_empty in [false, true] {
+                let index = state.nodes.iter().position(|node| node.disk.is_empty() == is_empty);
+                state.afflict(index.expect("four of six have a shard"), Trouble::Down, HOUR_MS);
+            }
+        });
+        sleep_ms(60_000).await;
+        let health = world.status().expect("the leader stays").health.unwrap_or_default();
+        sleep_ms(70_000).await;
+        world.with(|state| {
+            if state.chunk(CHUNK).is_none_or(|view| view.present < view.wanted) {
+                state.fail_chunk(CHUNK, "the shard is not rebuilt");
+            } else if health.findings.iter().all(|finding| finding.code != "repair_waits") {
+                state.fail_chunk(CHUNK, "the check did not say that repair waits");
+            }
+        });
+    })
+}
+
+async fn six_nodes_with_a_file(world: &World, policy: v1::Policy) {
+    world.with(|state| (state.profile.nodes, state.profile.domains) = (6, 6));
+    found_cluster(world).await;
+    world.with(|state| state.set_policy(0, complete(policy)));
+    sleep_ms(5_000).await;
+    let file = File { bucket: 0, chunks: vec![CHUNK] };
+    users::upload(world, 0, &file).await.expect("no fault is on");
+    world.with(|state| state.files.insert(0, file));
+    sleep_ms(20_000).await;
 }
 
 impl State {

@@ -10,19 +10,22 @@ use model_check::SharedRows;
 use tokio::time::Instant;
 
 use crate::catalog::{self, CHUNKS};
+use crate::history::Branch;
 use crate::node::{Condition, Disk, Trouble};
 use crate::profile::{Fault, LEAST_NODES};
 use crate::users::{BUCKETS, File};
 use crate::world::{State, World, shown};
-use crate::{heartbeats, leader};
+use crate::{heartbeats, leader, planned_work};
 
 /// Failures within this time count as simultaneous. It is longer than the way from a confirmation of copies to the command
 /// that relies on it, with late messages and a late proposal.
 const SIMULTANEOUS_MS: u64 = 70_000;
 const LONGEST_TROUBLE_MS: u64 = 60_000;
 /// Including those that are gone.
-const MAX_NODES: usize = 10;
+pub const MAX_NODES: usize = 10;
+const MAX_RESTORES: u32 = 2;
 
+#[derive(Clone)]
 pub struct Backup {
     rows: SharedRows,
     index: u64,
@@ -46,6 +49,12 @@ pub fn inject(world: &World) {
         Fault::LostMachine => world.with(|state| state.lose_machine(node)),
         Fault::RolledBackDisk => world.with(|state| state.roll_back(node)),
         Fault::Drain => world.with(|state| state.drain(node)),
+        Fault::WrongDrain => {
+            if world.with(|state| state.may_drain()) {
+                world.spawn(planned_work::drain_the_wrong_nodes(world.clone(), node));
+            }
+        }
+        Fault::Maintenance => world.with(|state| state.maintain(node)),
         Fault::PolicyChange => world.with(|state| {
             let (bucket, policy) =
                 (state.random.index(BUCKETS), state.random.pick(&state.profile.policies()));
@@ -82,6 +91,9 @@ pub fn inject(world: &World) {
 impl State {
     pub fn afflict(&mut self, index: usize, trouble: Trouble, millis: u64) {
         let node = &mut self.nodes[index];
+        if trouble == Trouble::Hung && !node.has(trouble) {
+            node.hung_since = Instant::now();
+        }
         node.troubles.insert(trouble, Instant::now() + Duration::from_millis(millis));
         if trouble == Trouble::Down {
             node.restart();
@@ -98,27 +110,35 @@ impl State {
         self.nodes.iter_mut().for_each(|node| node.snapshot.clone_from(&node.disk));
     }
 
-    /// True if the metadata was restored, which happens once in a run. The disks stay, and so do orders on their way.
+    /// True if the metadata was restored.
     fn back_up_or_restore(&mut self) -> bool {
-        if self.was_restored || self.random.percent(30) {
+        if self.restores == MAX_RESTORES || self.random.percent(30) {
             self.back_up();
             return false;
         }
-        let Some(backup) = self.backup.take() else { return false };
+        self.restore();
+        true
+    }
+
+    /// Goes back to the last backup. The disks stay, and so do orders on their way. The caller holds an election.
+    pub fn restore(&mut self) {
+        let backup = self.backup.clone().expect("a backup was taken");
+        if self.restores > 0 {
+            self.reach(Branch::SecondRestore);
+        }
         self.end_term();
         self.announce(format!("FAULT the metadata is restored to @{}", backup.index));
-        (self.log.rows, self.files, self.was_restored) = (backup.rows, backup.files, true);
+        (self.log.rows, self.files, self.restores) = (backup.rows, backup.files, self.restores + 1);
         let (now, tolerated) = (self.now_ms(), self.profile.tolerated);
         for chunk in 0..CHUNKS {
             let is_referenced = self.chunk(chunk).is_some_and(|chunk| chunk.wanted > 0);
             let record = &mut self.chunks[chunk];
-            record.is_forfeit = is_referenced && record.unreferenced_at > backup.index;
+            record.is_forfeit = is_referenced && (record.is_forfeit || record.unreferenced_at > backup.index);
             // What the state lists says nothing for a while: a ticket of the lost history may still arrive.
             record.hits_ms.extend(std::iter::repeat_n(now, tolerated));
         }
         self.apply(Kind::BeginRecovery(v1::BeginRecovery { from_backup: true })).expect("a recovery begins");
         (0..CHUNKS).for_each(|chunk| self.check_chunk(chunk));
-        true
     }
 
     fn rot(&mut self, index: usize) {
@@ -160,11 +180,13 @@ impl State {
         self.afflict(index, Trouble::Down, millis);
     }
 
+    fn may_drain(&self) -> bool {
+        self.staying_nodes() >= LEAST_NODES && self.nodes.len() < MAX_NODES
+    }
+
     fn drain(&mut self, index: usize) {
         let found = query::node(&self.log.rows, self.nodes[index].name.as_str()).expect("rows decode");
-        if let Some(found) =
-            found.filter(|_| self.staying_nodes() >= LEAST_NODES && self.nodes.len() < MAX_NODES)
-        {
+        if let Some(found) = found.filter(|_| self.may_drain()) {
             self.set_node_state(&found.row, v1::NodeState::Draining);
         }
     }

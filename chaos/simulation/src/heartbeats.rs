@@ -14,20 +14,25 @@ use crate::node::{Disk, Node, NodeMemory, Trouble};
 use crate::world::{State, World, sleep_ms};
 
 const DEADLINE: Duration = Duration::from_millis(HEARTBEAT_DEADLINE_MS);
+/// As in `crates/server-kit/src/write_stalls.rs`.
+const STALLED_AFTER_MS: u64 = 3_000;
 
 /// Starts a new server with an empty disk. None: in a failure domain of its own.
 pub fn join(world: &World, domain: Option<usize>) {
     let index = world.with(|state| {
         let number = state.nodes.len() + 1;
+        let domain = domain.unwrap_or(number);
         let node = Node {
             name: NodeId::new(format!("n{number}")).expect("a valid name"),
-            domain: format!("d{}", domain.unwrap_or(number)),
+            domain: format!("d{domain}"),
+            zone: domain.checked_rem(state.profile.zones).map(|zone| format!("z{zone}")).unwrap_or_default(),
             capacity: state.random.within(48..=96) * MIB,
             incarnation: state.draw_incarnation(),
             is_formatted: false,
             disk: Disk::new(),
             snapshot: Disk::new(),
             troubles: Default::default(),
+            hung_since: Instant::now(),
             is_gone: false,
             starts: 0,
             memory: NodeMemory::default(),
@@ -147,6 +152,7 @@ fn registration(node: &Node) -> v1::RegisterNodeRequest {
         incarnation: node.incarnation.to_vec().into(),
         address: node.address(),
         domain: node.domain.clone(),
+        zone: node.zone.clone(),
         capacity: node.capacity,
         used: node.used(),
         empty_directory: (!node.is_formatted)
@@ -167,6 +173,7 @@ fn heartbeat(node: &mut Node) -> v1::HeartbeatRequest {
         0 => v1::DiskState::Full,
         _ => v1::DiskState::Ok,
     };
+    let hung_ms = node.hung_since.elapsed().as_millis() as u64;
     v1::HeartbeatRequest {
         node_id: node.name.to_string(),
         incarnation: node.incarnation.to_vec().into(),
@@ -178,6 +185,8 @@ fn heartbeat(node: &mut Node) -> v1::HeartbeatRequest {
         disk_state: disk_state.into(),
         faults: node.memory.faults.iter().map(fault).collect(),
         transfers: std::mem::take(&mut node.memory.transfers),
+        write_stalled_ms: if node.has(Trouble::Hung) && hung_ms >= STALLED_AFTER_MS { hung_ms } else { 0 },
+        zone: node.zone.clone(),
         answers_probes: true,
         ..Default::default()
     }

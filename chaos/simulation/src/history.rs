@@ -26,9 +26,10 @@ macro_rules! branches {
 }
 
 branches! {
-    common: Commit Dedup Purge Deletion Orphan NewLocation Trim Doubt Strike Split DropForm Rebuild RecoveryEnded NodeRemoved;
+    common: OkToStop Commit Dedup Purge Deletion Orphan NewLocation Trim Doubt Strike Split DropForm Rebuild RecoveryEnded NodeRemoved;
     rare: RefusedPage StaleReceipt RefusedTrim RefusedStrike RefusedSplit RefusedDrop LateTicket OldTerm Merge StrayShardsDecoded
-        AppliedAfterLeader LossConfirmed NodeReplaced KnownAbsence GrayFailure;
+        AppliedAfterLeader LossConfirmed NodeReplaced KnownAbsence GrayFailure Maintenance HungWrite SecondRestore
+        InventoryCursor;
 }
 
 /// How often each branch was reached.

@@ -52,7 +52,7 @@ impl State {
         let stored = stored.filter(|(key, copy)| copy.is_intact() && catalog::piece(**key).chunk == chunk);
         ChunkSafety {
             is_referenced: view.as_ref().is_some_and(|view| view.wanted > 0),
-            state_went_back: self.was_restored,
+            state_went_back: self.restores > 0,
             listed_pieces_suffice,
             stored_pieces_suffice: listed_pieces_suffice
                 || catalog::margin(stored.map(|(key, _)| *key)).is_some(),
@@ -75,7 +75,7 @@ impl State {
         let is_it = |(listed, copy): (ChunkKey, &CopyView)| {
             listed == key && copy.holder.incarnation == incarnation && copy.epoch <= deleted.epoch
         };
-        if !self.was_restored && self.chunk(chunk).is_some_and(|view| view.pieces().any(is_it)) {
+        if self.restores == 0 && self.chunk(chunk).is_some_and(|view| view.pieces().any(is_it)) {
             self.fail_chunk(chunk, "a ticket has deleted a listed copy");
         }
         self.check_chunk(chunk);
@@ -96,18 +96,32 @@ impl State {
         );
     }
 
-    /// The leader of this term has received all that a node has.
+    /// The leader of this term has received a page of what a node has.
     pub fn inventory_arrived(
         &mut self,
         term: u64,
-        incarnation: &[u8],
+        request: &v1::InventoryRequest,
         inventory: &v1::InventoryResponse,
     ) -> Result<(), DfsError> {
-        let incarnation = Incarnation::from_slice(incarnation)?;
+        let incarnation = Incarnation::from_slice(&request.incarnation)?;
         let Some((number, _)) = query::node_by_incarnation(&self.log.rows, incarnation)? else {
             return Ok(());
         };
-        let mut absent = query::listed_at(&self.log.rows, number, None, 1_000)?;
+        let after = request.after.as_ref().map(ChunkKey::try_from).transpose()?;
+        if after.is_some() {
+            self.reach(Branch::InventoryCursor);
+        }
+        let mut absent = query::listed_at(&self.log.rows, number, after, request.limit as usize)?;
+        // The leader compares up to the key that both pages reach.
+        let last_found = inventory.entries.last().filter(|_| !inventory.end);
+        let last_found =
+            last_found.map(|entry| ChunkKey::from_slices(&entry.realm_id, &entry.chunk_id)).transpose()?;
+        let last_listed =
+            absent.last().filter(|_| absent.len() == request.limit as usize).map(|copy| copy.key);
+        let is_compared = |key: ChunkKey| {
+            Some(key) > after && last_found.into_iter().chain(last_listed).all(|last| key <= last)
+        };
+        absent.retain(|copy| is_compared(copy.key));
         absent
             .retain(|copy| !inventory.entries.iter().any(|entry| entry.chunk_id[..] == copy.key.chunk.0[..]));
         if !absent.is_empty() {
@@ -117,7 +131,7 @@ impl State {
             let counted = absent.iter().filter(|copy| !copy.doubted).map(|copy| (incarnation, copy.key));
             let missed: BTreeMap<_, u32> =
                 counted.map(|copy| (copy, leader.missed.get(&copy).map_or(1, |times| times + 1))).collect();
-            leader.missed.retain(|(of, _), _| *of != incarnation);
+            leader.missed.retain(|(of, key), _| *of != incarnation || !is_compared(*key));
             leader.missed.extend(missed);
         }
         Ok(())

@@ -6,9 +6,10 @@
 //! - `world`: all that exists. `history`: what happened
 //! - `log`, `leader`: the stand-in for Raft, and the leaderships
 //! - `catalog`, `node`, `network`, `orders`, `heartbeats`: chunks, and the chunk servers
-//! - `users`, `faults`, `operator`: who acts on the cluster
+//! - `users`, `faults`, `planned_work`, `operator`: who acts on the cluster. `status`, `admin`: what the operator sees and calls
 //! - `invariants`, `convergence`: what must always hold, and what must hold in the end
 
+mod admin;
 pub mod cases;
 mod catalog;
 mod convergence;
@@ -22,11 +23,15 @@ mod network;
 mod node;
 mod operator;
 mod orders;
+mod planned_work;
 mod profile;
 mod random;
 mod run;
+mod status;
+mod stopping;
 mod users;
 mod world;
 
 pub use history::{Branch, Coverage, History};
+pub use node::Trouble;
 pub use run::simulate;

@@ -7,10 +7,11 @@ use async_trait::async_trait;
 use dfs_proto::v1::{self, command::Kind};
 use dfs_types::{ChunkKey, DfsError, ErrorCode, Position, PrincipalId};
 use metadata_core::apply::ENTRY_FORMAT;
+use metadata_core::chunk_journal::ChunkJournal;
 use metadata_core::query::{self, ChunkView, CopyView};
 use metadata_core::{Applied, apply_entry, command_name, validate};
 use model_check::{ADMIN, SharedRows};
-use replica_manager::{GroupStatus, Membership, MetadataLog, StateCheck, View};
+use replica_manager::{GroupStatus, MetadataLog, StateCheck, View};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
@@ -33,6 +34,8 @@ pub struct Log {
     stale_views: BTreeMap<u64, View>,
     pending: BTreeMap<u64, (Kind, oneshot::Sender<Outcome>)>,
     proposals: u64,
+    /// Of this term.
+    journal: ChunkJournal,
 }
 
 impl Log {
@@ -45,6 +48,7 @@ impl Log {
             stale_views: BTreeMap::new(),
             pending: BTreeMap::new(),
             proposals: 0,
+            journal: ChunkJournal::default(),
         }
     }
 }
@@ -71,6 +75,7 @@ impl State {
                 _ = self.apply(kind);
             }
         }
+        self.log.journal = ChunkJournal::default();
     }
 
     fn apply_as(&mut self, principal: PrincipalId, kind: Kind) -> Outcome {
@@ -83,6 +88,7 @@ impl State {
         };
         let changed: BTreeSet<_> =
             writes.map.keys().filter_map(|(_, row)| catalog::chunk_of_row(row)).collect();
+        self.log.journal.record(&writes);
         self.log.rows.commit(writes);
         self.log.index += 1;
         self.log.view = View::new(self.log.rows.clone(), query::applied(&self.log.rows)?);
@@ -239,6 +245,10 @@ impl MetadataLog for MemberLog {
         Err(DfsError::new(ErrorCode::UnknownOutcome, "the proposal was not committed in time"))
     }
 
+    fn chunks_written(&self, older: Position, newer: Position) -> Option<BTreeSet<ChunkKey>> {
+        self.world.with(|state| state.log.journal.between(older, newer))
+    }
+
     fn state_check(&self) -> Result<StateCheck, DfsError> {
         Ok(StateCheck::Confirmed)
     }
@@ -251,7 +261,7 @@ impl MetadataLog for MemberLog {
         GroupStatus { has_quorum: self.leads(), member_out_of_space: None, median_unix_ms: None }
     }
 
-    fn membership(&self) -> Membership {
-        Membership { term: self.term, is_only_member: false }
+    fn term(&self) -> u64 {
+        self.term
     }
 }

@@ -10,12 +10,14 @@ use replica_manager::{NodeControl, NodeTarget, RangeResponse};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
+use crate::history::Branch;
 use crate::node::{Node, Trouble};
 use crate::world::{State, World, sleep_ms, unavailable};
 
 const LATEST_MESSAGE_MS: u64 = 25_000;
 /// A stream between two nodes that moves nothing fails after this time.
 const STALL_MS: u64 = 10_000;
+const HUNG_POLL_MS: u64 = 500;
 const BYTES_PER_MS: u64 = 100_000;
 const SLOW_BYTES_PER_MS: u64 = 125;
 
@@ -41,6 +43,20 @@ impl Server {
             node.keys()?;
             act(node)
         })
+    }
+
+    /// Waits while the disk hangs.
+    pub async fn disk_responds(&self) {
+        while self.node(|node| node.runs() && node.has(Trouble::Hung)) {
+            self.world.with(|state| state.reach(Branch::HungWrite));
+            sleep_ms(HUNG_POLL_MS).await;
+        }
+    }
+
+    /// The same for a stream, whose sender gives up.
+    pub async fn disk_responds_in_time(&self) -> Result<(), DfsError> {
+        let waiting = timeout(Duration::from_millis(STALL_MS), self.disk_responds());
+        waiting.await.map_err(|_| DfsError::new(ErrorCode::Timeout, "the stream stalled"))
     }
 
     /// One small message to or from the leader.
@@ -181,7 +197,11 @@ impl NodeControl for Network {
         request: v1::DeleteChunksRequest,
         limit: Duration,
     ) -> Result<v1::DeleteChunksResponse, DfsError> {
-        self.call(node, limit, |server| async move { server.delete(&request) }).await
+        self.call(node, limit, |server| async move {
+            server.disk_responds().await;
+            server.delete(&request)
+        })
+        .await
     }
 
     async fn probe(
@@ -199,7 +219,11 @@ impl NodeControl for Network {
         request: v1::TouchRequest,
         limit: Duration,
     ) -> Result<v1::TouchResponse, DfsError> {
-        self.call(node, limit, |server| async move { server.touch(&request) }).await
+        self.call(node, limit, |server| async move {
+            server.disk_responds().await;
+            server.touch(&request)
+        })
+        .await
     }
 
     async fn inventory(
@@ -208,11 +232,9 @@ impl NodeControl for Network {
         request: v1::InventoryRequest,
         limit: Duration,
     ) -> Result<v1::InventoryResponse, DfsError> {
-        let (incarnation, is_first) = (request.incarnation.clone(), request.after.is_none());
+        let asked = request.clone();
         let response = self.call(node, limit, |server| async move { server.inventory(&request) }).await?;
-        if is_first && response.end {
-            self.world.with(|state| state.inventory_arrived(self.term, &incarnation, &response))?;
-        }
+        self.world.with(|state| state.inventory_arrived(self.term, &asked, &response))?;
         Ok(response)
     }
 

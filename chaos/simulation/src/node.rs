@@ -28,6 +28,8 @@ pub enum Trouble {
     BlackHole,
     Full,
     ReadOnly,
+    /// Writes to its disk block, and are carried out afterwards. Reads and heartbeats go on.
+    Hung,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -49,6 +51,7 @@ pub type Disk = BTreeMap<ChunkKey, StoredCopy>;
 pub struct Node {
     pub name: NodeId,
     pub domain: String,
+    pub zone: String,
     pub capacity: u64,
     pub incarnation: Incarnation,
     pub is_formatted: bool,
@@ -57,6 +60,8 @@ pub struct Node {
     pub snapshot: Disk,
     /// Each with its end.
     pub troubles: BTreeMap<Trouble, Instant>,
+    /// When [`Trouble::Hung`] last began.
+    pub hung_since: Instant,
     /// It was destroyed or switched off for good.
     pub is_gone: bool,
     pub starts: u32,

@@ -1,146 +1,91 @@
-//! An operator who does what the cluster asks for, and nothing else. So a cluster that waits for something without naming it
-//! does not become whole, and the run fails.
+//! An operator who runs `cluster check`, and takes the steps of every remedy literally. So a cluster that waits for something
+//! without naming it does not become whole, and advice that loses data fails the run.
+//!
+//! Beside the status, the operator knows only the hardware: which machines and disks no longer exist. The metadata and the
+//! content of disks are out of reach.
 
-use dfs_proto::v1::{self, NodeState, command::Kind};
-use dfs_types::{ChunkKey, DfsError, NodeId};
-use metadata_core::coding_obstacles::TOO_FEW_NODES;
-use metadata_core::query::{self, ChunkView, CopyView, NodeView};
-use replica_manager::ReplicaManager;
+use cluster_health::{Condition, Remedy};
+use dfs_proto::v1;
+use dfs_types::DfsError;
 
-use crate::catalog::{self, CHUNKS};
-use crate::heartbeats;
-use crate::history::Branch;
-use crate::profile::LEAST_NODES;
-use crate::world::{State, World, sleep_ms};
+use crate::faults::MAX_NODES;
+use crate::world::{World, sleep_ms};
+use crate::{admin, heartbeats};
 
 /// Between two looks once the faults have ended.
 const ATTENTIVE_MS: u64 = 4_000;
 
 pub async fn attend(world: World) {
+    let mut seen = Vec::new();
     loop {
         sleep_ms(world.with(|state| if state.is_stormy { state.profile.operator_ms } else { ATTENTIVE_MS }))
             .await;
-        if let Ok(manager) = world.manager() {
-            look(&world, &manager).expect("rows decode");
-        }
-    }
-}
-
-fn look(world: &World, manager: &ReplicaManager) -> Result<(), DfsError> {
-    let view = world.view();
-    let (nodes, recovery) = (query::nodes_in_cluster(&view)?, query::open_recovery(&view)?);
-    for found in &nodes {
-        look_at_node(world, manager, found, recovery.is_some())?;
-    }
-    if let Some(open) = recovery.filter(|_| manager.may_end_recovery(&view).is_ok()) {
-        world.with(|state| {
-            state.operate("ends the recovery", Kind::EndRecovery(v1::EndRecovery { position: open.position }))
-        });
-        manager.unclaimed.forget();
-    }
-    let obstacles = manager.coding_obstacles(&view, &query::recode_demand(&view)?, false)?;
-    let needs_node = world.with(|state| {
-        state.delete_forfeit_files();
-        let is_listed = |name: &NodeId| nodes.iter().any(|found| found.row.node_id == name.as_str());
-        let all_have_joined = state.nodes.iter().all(|node| node.is_gone || is_listed(&node.name));
-        let asks_for_node = obstacles.iter().any(|obstacle| obstacle.code == TOO_FEW_NODES);
-        state.staying_nodes() < LEAST_NODES || (asks_for_node && all_have_joined)
-    });
-    if needs_node {
-        heartbeats::join(world, None);
-    }
-    Ok(())
-}
-
-fn look_at_node(
-    world: &World,
-    manager: &ReplicaManager,
-    found: &NodeView,
-    in_recovery: bool,
-) -> Result<(), DfsError> {
-    let at = manager.node_at(found.row.clone())?;
-    let (row, name) = (&found.row, &at.node);
-    let loss = manager.registry.confirm_loss(name);
-    let may_replace = manager.may_replace(name, row).is_ok();
-    world.with(|state| {
-        let (index, node_id) = (state.node_named(name.as_str()), row.node_id.clone());
-        let (is_gone, has_new_disk) =
-            (state.nodes[index].is_gone, state.nodes[index].incarnation != at.incarnation);
-        if let Some(loss) = loss {
-            state.reach(Branch::LossConfirmed);
-            state.announce(format!("the operator confirms the loss of {} copies on {name}", loss.absent));
-        } else if may_replace && has_new_disk {
-            let replace = v1::ReplaceNode { node_id, incarnation: row.incarnation.clone() };
-            state.operate(&format!("gives up the disk of {name}"), Kind::ReplaceNode(replace));
-        } else if row.distrusted && !is_gone {
-            state.operate(&format!("trusts {name} again"), Kind::TrustNode(v1::TrustNode { node_id }));
-        } else if row.state() == NodeState::Down && is_gone {
-            state.set_node_state(row, NodeState::Draining);
-        } else if row.state() == NodeState::Draining {
-            // A restored state may have to list its copies, which it cannot while the node drains.
-            let must_stay = in_recovery || state.has_unlisted_last_pieces(index);
-            if must_stay && at.alive && !is_gone {
-                state.set_node_state(row, NodeState::Up);
-            } else if !must_stay
-                && found.incarnation.chunks == 0
-                && state.operate(&format!("removes {name}"), Kind::DropNode(v1::DropNode { node_id }))
-            {
-                state.nodes[index].switch_off();
-                (0..CHUNKS).for_each(|chunk| state.check_chunk(chunk));
+        let Ok(status) = world.status() else { continue };
+        let findings = status.health.clone().unwrap_or_default().findings;
+        for finding in &findings {
+            if !seen.contains(finding) {
+                world.with(|state| state.announce(format!("CHECK {}: {}", finding.code, finding.message)));
+            }
+            let mut steps = finding.steps.iter().filter(|step| applies(&world, &status, step));
+            if let Err(error) = steps.try_for_each(|step| take(&world, &status, step)) {
+                let text = format!("the remedy of {} is refused: {}", finding.code, error.message);
+                world.with(|state| state.note(0, text));
             }
         }
-    });
-    Ok(())
+        seen = findings;
+    }
 }
 
-impl State {
-    /// Those that are neither gone nor draining.
-    pub fn staying_nodes(&self) -> usize {
-        let drains = |name: &NodeId| {
-            let found = query::node(&self.log.rows, name.as_str()).expect("rows decode");
-            found.is_some_and(|found| found.row.state() == NodeState::Draining)
-        };
-        self.nodes.iter().filter(|node| !node.is_gone && !drains(&node.name)).count()
+/// No loss of data is ever accepted.
+fn applies(world: &World, status: &v1::ClusterStatusResponse, step: &v1::RemedyStep) -> bool {
+    let is_lost = |listed: &v1::NodeInfo| {
+        world.with(|state| {
+            let node = &state.nodes[state.node_named(&listed.node_id)];
+            node.is_gone || node.incarnation.0[..] != listed.incarnation[..]
+        })
+    };
+    let mut targets = status.nodes.iter().filter(|node| step.targets.contains(&node.node_id));
+    match Condition::from_word(&step.condition) {
+        Some(Condition::DiskLost) => targets.all(is_lost),
+        Some(Condition::RightDisk) => !targets.any(is_lost),
+        Some(Condition::DiskFailing) => world.with(|state| state.random.percent(20)),
+        Some(Condition::NothingNewer) => true,
+        _ => step.condition.is_empty(),
     }
+}
 
-    pub fn set_node_state(&mut self, row: &v1::NodeRow, to: NodeState) {
-        let set = v1::SetNodeState {
-            node_id: row.node_id.clone(),
-            incarnation: row.incarnation.clone(),
-            state: to.into(),
-        };
-        self.operate(&format!("sets {} to {to:?}", row.node_id), Kind::SetNodeState(set));
+fn take(world: &World, status: &v1::ClusterStatusResponse, step: &v1::RemedyStep) -> Result<(), DfsError> {
+    let each = |call: fn(&World, &str) -> Result<(), DfsError>| {
+        step.targets.iter().try_for_each(|name| call(world, name))
+    };
+    let Some(remedy) = Remedy::from_word(&step.action) else { return Ok(()) };
+    match remedy {
+        Remedy::DrainNode => each(admin::drain),
+        Remedy::ResumeNode => each(admin::resume),
+        Remedy::RemoveNode => each(admin::remove),
+        Remedy::RetireNode => each(admin::drain).and_then(|()| each(admin::remove)),
+        Remedy::ReplaceNode => each(admin::replace),
+        Remedy::ConfirmLoss => each(admin::confirm_loss),
+        Remedy::TrustNode => each(admin::trust),
+        Remedy::EndRecovery => admin::end_recovery(world, status.recovery.map_or(0, |open| open.position)),
+        Remedy::AddDisk => {
+            add_node(world, status);
+            Ok(())
+        }
+        // Work on servers and disks takes as long as their fault lasts (`faults.rs`), and a lost machine gets no new disk.
+        // The other steps only show something, or are about members, backups and the maintenance.
+        _ => Ok(()),
     }
+}
 
-    /// False if the command is refused.
-    fn operate(&mut self, what: &str, kind: Kind) -> bool {
-        self.announce(format!("the operator {what}"));
-        self.administer(kind).is_ok()
-    }
-
-    fn has_unlisted_last_pieces(&self, index: usize) -> bool {
-        let mut chunks = self.nodes[index].disk.keys().map(|key| catalog::piece(*key).chunk);
-        self.was_restored
-            && chunks.any(|chunk| {
-                let safety = self.safety(chunk);
-                safety.is_referenced && !safety.listed_pieces_suffice
-            })
-    }
-
-    /// The files that a restore has brought back without their content, once the cluster says that they are lost, or once they
-    /// keep the drain of a dead node from ending (`docs/operations/nodes.md`).
-    fn delete_forfeit_files(&mut self) {
-        let may_be_read = |(_, copy): &(ChunkKey, &CopyView)| {
-            copy.counts() || (copy.is_usable() && !self.nodes[self.node_named(&copy.holder.node_id)].is_gone)
-        };
-        let has_no_form = |view: ChunkView| {
-            view.present + view.leaving() == 0
-                || catalog::margin(view.pieces().filter(may_be_read).map(|(key, _)| key)).is_none()
-        };
-        let is_lost =
-            |chunk: &usize| self.chunks[*chunk].is_forfeit && self.chunk(*chunk).is_some_and(has_no_form);
-        let lost = self.files.iter().filter(|(_, file)| file.chunks.iter().any(is_lost));
-        let numbers: Vec<u64> = lost.map(|(number, _)| *number).collect();
-        numbers.into_iter().for_each(|number| self.delete_file(number));
+/// One at a time, and while faults ask for ever more, only a few.
+fn add_node(world: &World, status: &v1::ClusterStatusResponse) {
+    let may_add = world.with(|state| {
+        let is_shown = |name: &str| status.nodes.iter().any(|node| node.node_id == name);
+        state.nodes.iter().all(|node| node.is_gone || is_shown(node.name.as_str()))
+            && state.nodes.len() < if state.is_stormy { MAX_NODES } else { 2 * MAX_NODES }
+    });
+    if may_add {
+        heartbeats::join(world, None);
     }
 }

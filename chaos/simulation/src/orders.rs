@@ -24,6 +24,7 @@ struct CopyOrder {
 impl Server {
     pub async fn copy(self, request: v1::CopyChunkRequest) -> Result<v1::CopyChunkResponse, DfsError> {
         let order = self.accept(&request)?;
+        self.disk_responds().await;
         if !self.holds(&order)? {
             let mut fetched = Err(DfsError::new(ErrorCode::InvalidArgument, "a copy needs a source"));
             for source in &request.sources {
@@ -40,6 +41,7 @@ impl Server {
 
     pub async fn rebuild(self, request: v1::CopyChunkRequest) -> Result<v1::CopyChunkResponse, DfsError> {
         let order = self.accept(&request)?;
+        self.disk_responds().await;
         if !self.holds(&order)? {
             self.gather(&request.stripe.unwrap_or_default()).await?;
             self.write(order.key, order.epoch, "rebuilds")?;
@@ -52,6 +54,7 @@ impl Server {
     pub async fn merge(self, request: v1::CopyChunkRequest) -> Result<v1::CopyChunkResponse, DfsError> {
         let order = self.accept(&request)?;
         self.reach(Branch::Merge);
+        self.disk_responds().await;
         if !self.holds(&order)? {
             let mut found = 0;
             for source in &request.sources {
@@ -175,9 +178,9 @@ impl Server {
         };
         self.serve(|node| {
             node.check_incarnation(&request.incarnation)?;
-            // The catalog fits one page.
-            let entries = node.disk.iter().filter(|(key, _)| Some(**key) > after).map(entry).collect();
-            Ok(v1::InventoryResponse { entries, end: true })
+            let mut rest = node.disk.iter().filter(|(key, _)| Some(**key) > after);
+            let entries = rest.by_ref().take(request.limit as usize).map(entry).collect();
+            Ok(v1::InventoryResponse { entries, end: rest.next().is_none() })
         })
     }
 
@@ -279,6 +282,7 @@ impl Server {
     async fn send(&self, shard: &Piece, target: &v1::ForwardTo) -> Result<Bytes, DfsError> {
         let (peer, op) = (self.peer(target), GrantOp::Put { sealed_length: shard.length });
         self.transfer(Some(&peer), shard.length).await?;
+        peer.disk_responds_in_time().await?;
         let grant = peer.serve(|node| node.admit(&target.grant, shard.key, op))?;
         if !peer.serve(|node| node.touch(shard.key, grant.epoch.0))? {
             peer.write(shard.key, grant.epoch.0, "takes")?;

@@ -11,7 +11,7 @@ use crate::catalog::code;
 use crate::node::Trouble;
 use crate::random::Random;
 
-/// The operator keeps so many nodes: one more than the widest stripe has shards.
+/// A cluster begins with at least so many nodes: one more than the widest stripe has shards.
 pub const LEAST_NODES: usize = 5;
 pub const FLOOR_LAG_MS: u64 = 30_000;
 
@@ -27,13 +27,16 @@ pub enum Fault {
     RolledBackDisk,
     Join,
     Drain,
+    /// It is undone after a backup.
+    WrongDrain,
+    Maintenance,
     Rebalance,
     PolicyChange,
     NewLeader,
     Restore,
 }
 
-const FAULTS: [Fault; 17] = [
+const FAULTS: [Fault; 20] = [
     Fault::Node(Trouble::Down),
     Fault::Node(Trouble::CutFromLeader),
     Fault::Node(Trouble::CutFromPeers),
@@ -41,12 +44,15 @@ const FAULTS: [Fault; 17] = [
     Fault::Node(Trouble::BlackHole),
     Fault::Node(Trouble::Full),
     Fault::Node(Trouble::ReadOnly),
+    Fault::Node(Trouble::Hung),
     Fault::Rot,
     Fault::LostDisk,
     Fault::LostMachine,
     Fault::RolledBackDisk,
     Fault::Join,
     Fault::Drain,
+    Fault::WrongDrain,
+    Fault::Maintenance,
     Fault::Rebalance,
     Fault::PolicyChange,
     Fault::NewLeader,
@@ -57,6 +63,8 @@ const FAULTS: [Fault; 17] = [
 pub struct Profile {
     pub nodes: usize,
     pub domains: usize,
+    /// 0: nodes name none.
+    pub zones: usize,
     /// Failures that every policy of this run survives.
     pub tolerated: usize,
     pub faults: Vec<Fault>,
@@ -71,6 +79,7 @@ pub struct Profile {
     pub ends_with_gray_failure: bool,
     repair_per_node: usize,
     challenges: bool,
+    pub max_page_rows: usize,
 }
 
 impl Profile {
@@ -89,6 +98,8 @@ impl Profile {
             ends_with_gray_failure: random.percent(25),
             repair_per_node: 1 + random.index(4),
             challenges: random.percent(50),
+            zones: if random.percent(40) { 2 + random.index(2) } else { 0 },
+            max_page_rows: if random.percent(50) { 2 + random.index(7) } else { usize::MAX },
         }
     }
 
@@ -115,6 +126,7 @@ impl Profile {
             repair_bytes_per_second: None,
             inventory_interval_ms: 12_000,
             challenge_interval_ms: if self.challenges { 60_000 } else { 0 },
+            max_page_rows: self.max_page_rows,
         };
         let liveness = LivenessTimes { suspect_ms: NODE_SUSPECT_MS, down_ms: NODE_DOWN_MS };
         Settings { cluster: CLUSTER, timing, liveness, heartbeat_ms: NODE_HEARTBEAT_MS }

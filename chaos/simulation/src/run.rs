@@ -7,7 +7,7 @@ use tokio::sync::oneshot::error::TryRecvError;
 use crate::history::History;
 use crate::users::BUCKETS;
 use crate::world::{State, World, sleep_ms};
-use crate::{convergence, faults, heartbeats, invariants, leader, operator, users};
+use crate::{convergence, faults, heartbeats, invariants, leader, operator, stopping, users};
 
 const FIRST_FILES: u64 = 8;
 
@@ -56,6 +56,7 @@ pub async fn found_cluster(world: &World) {
     leader::elect(world);
     (0..profile.nodes).for_each(|index| heartbeats::join(world, Some(1 + index % profile.domains)));
     world.spawn(invariants::watch(world.clone()));
+    world.spawn(stopping::watch(world.clone()));
     sleep_ms(5_000).await;
 }
 
@@ -83,6 +84,7 @@ async fn storm(world: &World, millis: u64) {
         state.is_stormy = true;
     });
     world.spawn(operator::attend(world.clone()));
+    world.spawn(users::tidy_up(world.clone()));
     let (end, mut number) = (world.now_ms() + millis, FIRST_FILES);
     while world.now_ms() < end {
         world.pause(0..=4_000).await;

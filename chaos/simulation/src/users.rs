@@ -46,6 +46,13 @@ pub fn act(world: &World, number: u64) {
     }
 }
 
+pub async fn tidy_up(world: World) {
+    loop {
+        world.pause(10_000..=60_000).await;
+        world.with(State::delete_forfeit_files);
+    }
+}
+
 pub async fn put(world: World, number: u64) {
     let file = world.with(|state| {
         let count = 1 + state.random.index(3);
@@ -178,6 +185,7 @@ fn choose(manager: &ReplicaManager, table: &NodeTable, policy: v1::Policy, piece
 /// The bytes replace a copy that has rotted unnoticed.
 async fn send(server: &Server, grant: &[u8], piece: &Piece) -> Result<Bytes, DfsError> {
     server.transfer(None, piece.length).await?;
+    server.disk_responds_in_time().await?;
     let grant =
         server.serve(|node| node.admit(grant, piece.key, GrantOp::Put { sealed_length: piece.length }))?;
     server.write(piece.key, grant.epoch.0, "stores")?;
@@ -241,6 +249,16 @@ impl State {
             purge: true,
             ..Default::default()
         }));
+    }
+
+    /// A restore brings back files that users had deleted, perhaps without their content. They delete those again that no
+    /// disk can give.
+    fn delete_forfeit_files(&mut self) {
+        let is_lost =
+            |chunk: &usize| self.chunks[*chunk].is_forfeit && !self.safety(*chunk).stored_pieces_suffice;
+        let lost = self.files.iter().filter(|(_, file)| file.chunks.iter().any(is_lost));
+        let numbers: Vec<u64> = lost.map(|(number, _)| *number).collect();
+        numbers.into_iter().for_each(|number| self.delete_file(number));
     }
 
     fn must_administer(&mut self, kind: Kind) {

@@ -47,7 +47,7 @@ pub struct State {
     pub files: BTreeMap<u64, File>,
     pub chunks: [ChunkRecord; CHUNKS],
     pub backup: Option<Backup>,
-    pub was_restored: bool,
+    pub restores: u32,
 }
 
 /// The present leader, and what it has been told.
@@ -88,7 +88,7 @@ impl World {
             files: BTreeMap::new(),
             chunks: Default::default(),
             backup: None,
-            was_restored: false,
+            restores: 0,
         })))
     }
 

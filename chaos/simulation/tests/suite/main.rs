@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::process::Command;
 
-use simulation::{Branch, Coverage, cases, simulate};
+use simulation::{Branch, Coverage, Trouble, cases, simulate};
 
 fn check(seeds: Range<u64>) {
     let mut coverage = Coverage::default();
@@ -61,6 +61,22 @@ fn a_simulated_rotten_stray_shard_is_not_listed_and_the_replicas_stay() {
 #[test]
 fn a_simulated_damaged_stray_shard_stays_while_its_chunk_is_lost() {
     let history = cases::damaged_stray_shard_of_lost_chunk();
+    assert_eq!(history.violation(), None, "{}", history.story());
+}
+
+#[test]
+fn simulated_advice_keeps_drained_nodes_that_have_the_only_copies_after_a_restore() {
+    for code in [None, Some((2, 1))] {
+        for trouble in [None, Some(Trouble::Down), Some(Trouble::ReadOnly), Some(Trouble::Hung)] {
+            let history = cases::restore_after_drains(code, trouble);
+            assert_eq!(history.violation(), None, "{code:?} {trouble:?}\n{}", history.story());
+        }
+    }
+}
+
+#[test]
+fn a_simulated_shard_is_rebuilt_although_a_third_of_the_nodes_stay_down() {
+    let history = cases::a_third_stays_down();
     assert_eq!(history.violation(), None, "{}", history.story());
 }
 
