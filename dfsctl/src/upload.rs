@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, UploadId, v1};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
@@ -33,6 +34,8 @@ enum UploadCommand {
         /// End all uploads below a directory
         #[arg(long, short)]
         recursive: bool,
+        #[command(flatten)]
+        countdown: Countdown,
     },
 }
 
@@ -55,9 +58,17 @@ pub(crate) async fn run(args: UploadArgs, context: &Context) -> Result<(), CliEr
             let list: Vec<_> = found.iter().map(|(upload, parts)| upload_json(upload, *parts)).collect();
             context.output.result(&json!({ "uploads": list }), || show(&found, long))
         }
-        UploadCommand::Rm { upload, recursive } => {
+        UploadCommand::Rm { upload, recursive, countdown } => {
             let (mut ended, mut left) = (Vec::new(), None);
-            for upload in meant(&client, &upload, recursive).await? {
+            let uploads = meant(&client, &upload, recursive).await?;
+            if recursive && !uploads.is_empty() {
+                let plan = format!(
+                    "This will end {} uploads below {upload}, and delete their parts.",
+                    uploads.len()
+                );
+                countdown.announce(context, &plan).await?;
+            }
+            for upload in uploads {
                 match client.abort_multipart(id_of(&upload)?).await {
                     Err(error) if error.code == ErrorCode::UploadNotFound => left = Some(upload),
                     done => {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{Client, v1};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::key_file::KeyFile;
@@ -46,7 +47,11 @@ enum UserCommand {
     /// Let a disabled user in again
     Enable { name: String },
     /// Remove a user with all API keys. Buckets must be given to somebody else first
-    Rm { name: String },
+    Rm {
+        name: String,
+        #[command(flatten)]
+        countdown: Countdown,
+    },
     /// Set the password with which a user logs in. The user's sessions on other machines end
     Password {
         /// The user whose password it is, if not yours (administrators only)
@@ -141,7 +146,7 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
             let user = client.set_principal(&name, None, Some(false)).await?;
             context.output.result(&user_json(&user), || format!("{name} may use the cluster again"))
         }
-        UserCommand::Rm { name } => remove(&client, &name, context).await,
+        UserCommand::Rm { name, countdown } => remove(&client, &name, countdown, context).await,
         UserCommand::Password { name, password_file, current_password_file } => {
             let caller = client.who_am_i().await?;
             let name = name.unwrap_or_else(|| caller.name.clone());
@@ -196,7 +201,26 @@ async fn whoami(client: &Client, context: &Context) -> Result<(), CliError> {
     })
 }
 
-async fn remove(client: &Client, name: &str, context: &Context) -> Result<(), CliError> {
+async fn remove(
+    client: &Client,
+    name: &str,
+    countdown: Countdown,
+    context: &Context,
+) -> Result<(), CliError> {
+    let plan = match client.principal(name).await {
+        Ok(found) if found.group => {
+            format!("This will remove the group {name}, and end what is shared with it.")
+        }
+        Ok(_) => {
+            format!("This will remove the user {name} with all keys, and end what is shared with that user.")
+        }
+        // The refusal that counts, also for the audit log, is that of the removal.
+        Err(error) if !error.is_retryable() => String::new(),
+        Err(error) => return Err(error.into()),
+    };
+    if !plan.is_empty() {
+        countdown.announce(context, &plan).await?;
+    }
     let done = client.remove_principal(name).await?;
     context
         .output
@@ -287,7 +311,11 @@ enum GroupCommand {
         users: Vec<String>,
     },
     /// Remove a group. Its users stay, and lose what was shared with the group
-    Rm { name: String },
+    Rm {
+        name: String,
+        #[command(flatten)]
+        countdown: Countdown,
+    },
 }
 
 pub(crate) async fn run_group(args: GroupArgs, context: &Context) -> Result<(), CliError> {
@@ -316,7 +344,7 @@ pub(crate) async fn run_group(args: GroupArgs, context: &Context) -> Result<(), 
         }
         GroupCommand::Join { group, users } => change(&client, &group, &users, true, context).await,
         GroupCommand::Leave { group, users } => change(&client, &group, &users, false, context).await,
-        GroupCommand::Rm { name } => remove(&client, &name, context).await,
+        GroupCommand::Rm { name, countdown } => remove(&client, &name, countdown, context).await,
     }
 }
 

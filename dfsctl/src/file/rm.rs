@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
+use dfsctl_kit::countdown::Countdown;
 use futures::future::join_all;
 use futures::{StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -39,7 +40,7 @@ pub(crate) struct RmArgs {
     /// Also leave the grants and upload links of a directory. They apply to whatever is put there later
     #[arg(long)]
     keep_shared: bool,
-    /// Do not fail if a file does not exist, and do not ask before a whole bucket is purged
+    /// Do not fail if a file does not exist, and neither ask nor wait before a directory is purged
     #[arg(long, short)]
     force: bool,
     /// Delete all versions for good, also of files that were deleted before and are kept
@@ -60,6 +61,8 @@ pub(crate) struct RmArgs {
     /// Only if the file is at this version now
     #[arg(long, value_name = "VERSION", conflicts_with = "recursive")]
     if_version: Option<u64>,
+    #[command(flatten)]
+    countdown: Countdown,
 }
 
 #[derive(Debug, Serialize)]
@@ -99,13 +102,22 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let addresses: Vec<Address> =
         args.files.iter().map(|file| Address::parse(file)).collect::<Result<_, _>>()?;
     let (mut jobs, mut missing, mut folders) = (Vec::new(), Vec::new(), Vec::new());
+    let mut purges = Vec::new();
     for address in &addresses {
         let Some(found) = collect(&client, address, &args).await? else {
             missing.push(Failure::new(address.to_string(), nothing_under(address)));
             continue;
         };
-        if args.purge && address.key.is_empty() && !found.is_empty() && !args.force && !args.dry_run {
-            confirm_purge(address, found.len()).await?;
+        if args.purge && found.iter().any(|job| job.listed.is_some()) && !args.force && !args.dry_run {
+            // Scripts have no terminal, and are not asked.
+            if address.key.is_empty() && std::io::stdin().is_terminal() && !args.countdown.yes {
+                confirm_purge(address, found.len()).await?;
+            } else {
+                purges.push(format!(
+                    "This will purge {} of {address} with all versions.",
+                    files(found.len() as u64)
+                ));
+            }
         }
         let is_folder =
             !args.only_deleted && (address.is_directory() || found.iter().any(|job| job.listed.is_some()));
@@ -114,6 +126,9 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
             folders.push((address, OnceCell::<LinkReport>::new()));
         }
         jobs.extend(found.into_iter().map(|job| (job, folder)));
+    }
+    if !purges.is_empty() {
+        args.countdown.announce(context, &purges.join("\n")).await?;
     }
     let ends_sharing = !args.keep_shared && args.version.is_none();
     let one = jobs.len() + missing.len() == 1;
@@ -199,11 +214,7 @@ async fn collect(client: &Client, address: &Address, args: &RmArgs) -> Result<Op
     Ok(Some(vec![Job { address: address.clone(), listed: None }]))
 }
 
-/// Scripts have no terminal, and are not asked.
 async fn confirm_purge(bucket: &Address, count: usize) -> Result<(), CliError> {
-    if !std::io::stdin().is_terminal() {
-        return Ok(());
-    }
     let question =
         format!("Purge {} of {bucket} with all versions? This cannot be undone [y/N]", files(count as u64));
     match password::ask(&question, "--force does not ask").await?.to_lowercase().as_str() {

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use dfs_client::v1;
 use dfs_types::ids::hex;
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
@@ -41,6 +42,8 @@ enum KeyCommand {
         /// What `dfsctl key status --output json` has printed, for a machine that cannot reach the cluster
         #[arg(long, value_name = "FILE")]
         status: Option<PathBuf>,
+        #[command(flatten)]
+        countdown: Countdown,
     },
     /// List the generations in a master key file, without the keys
     Ls {
@@ -68,7 +71,7 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 )
             })
         }
-        KeyCommand::Prune { file, status } => {
+        KeyCommand::Prune { file, status, countdown } => {
             let file = given_or_dev(file, context)?;
             let (generation, key_id, needed) = match status {
                 Some(saved) => saved_status(&crate::text_file::read(&saved)?).ok_or_else(|| {
@@ -85,6 +88,17 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
             if let Some(why) = needed {
                 let message = format!("the old master key is still needed: {why}");
                 return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
+            }
+            let held = file::read(&file)?;
+            let old: Vec<u32> =
+                held.iter().map(|master| master.generation).filter(|old| *old < generation).collect();
+            if !old.is_empty() {
+                let plan = format!(
+                    "This will delete {} from {}. Backups from before the rotation do not open without the old keys.",
+                    generations(&old),
+                    file.display()
+                );
+                countdown.announce(context, &plan).await?;
             }
             let removed = file::prune(&file, generation, &key_id)?;
             context.output.result(&json!({ "file": file, "removed": removed }), || match removed.as_slice() {

@@ -12,6 +12,7 @@ use dfs_client::{Client, Config, DfsError, Progress, v1};
 use dfs_transfer::backup::{
     BackupFolder, OpenSnapshot, Repository, StateSource, await_chunk_servers, is_s3_url,
 };
+use dfsctl_kit::countdown::Countdown;
 use futures::future::join_all;
 use serde::Serialize;
 use serde_json::json;
@@ -67,6 +68,8 @@ pub struct RestoreArgs {
     /// Leave the metadata as it is, and put back the chunks that a running cluster has lost
     #[arg(long, conflicts_with_all = ["snapshot", "replace_nodes"])]
     chunks_only: bool,
+    #[command(flatten)]
+    countdown: Countdown,
     #[command(flatten)]
     s3: S3Flags,
 }
@@ -157,6 +160,10 @@ async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) ->
             "the backup of this snapshot could not copy {} chunks",
             snapshot.missing_chunks()
         ));
+    }
+    if args.replace_nodes {
+        let plan = "This will restore the backup, and give up the old disk of every chunk server that waits with an empty one.";
+        args.countdown.announce(context, plan).await?;
     }
     let source = StateSource::S3(snapshot);
     let restored = restore_state(&source, own, client, status, context).await?;

@@ -9,6 +9,7 @@ use cluster_health::machines::{host_of, machine_of};
 use dfs_client::v1::{self, ServerRole};
 use dfs_client::{Client, ErrorCode};
 use dfs_proto::join::MAX_DISKS;
+use dfsctl_kit::countdown::Countdown;
 use serde_json::json;
 use tokio::process::Command;
 use tokio::time::sleep;
@@ -22,7 +23,7 @@ use super::{SETTINGS_DIR, disk_layout, disk_members, disks, member_label, offer}
 use crate::cluster::token::{self, OfferArgs};
 use crate::interrupted::quoted;
 use crate::join_token::JoinToken;
-use crate::node::redundancy;
+use crate::node::{redundancy, replacement_plan};
 use crate::{CliError, Context, Exit, Output, private_file, text_file};
 
 const TOKEN_LIFETIME_MS: u64 = 600_000;
@@ -65,6 +66,8 @@ enum DiskCommand {
         /// Take a folder on the root file system, although it looks like a disk that is not mounted
         #[arg(long)]
         on_root: bool,
+        #[command(flatten)]
+        countdown: Countdown,
     },
 }
 
@@ -73,7 +76,9 @@ pub async fn run(args: DiskArgs, context: &Context) -> Result<(), CliError> {
     let user = ServiceUser::find().await?;
     match args.command {
         DiskCommand::Add { dirs } => add(&disks::split(&dirs), &servers, user, context).await,
-        DiskCommand::Replace { disk, on_root } => replace(&disk, on_root, &servers, user, context).await,
+        DiskCommand::Replace { disk, on_root, countdown } => {
+            replace(&disk, on_root, countdown, &servers, user, context).await
+        }
     }
 }
 
@@ -198,6 +203,7 @@ async fn must_be_new_disk(dir: &Path, name: &str, on_root: bool) -> Result<(), C
 async fn replace(
     typed: &Path,
     on_root: bool,
+    countdown: Countdown,
     servers: &[LocalServer],
     user: ServiceUser,
     context: &Context,
@@ -214,6 +220,14 @@ async fn replace(
         return Err(needs_restore(only, servers)?);
     }
     let admin = server.admin(context).await?;
+    if let Some(client) = &admin {
+        let node = client.node(name).await?;
+        if node.state() != v1::NodeState::Removed {
+            let plan =
+                format!("{}\nIt stops before that if a chunk has no other copy.", replacement_plan(&node));
+            countdown.announce(context, &plan).await?;
+        }
+    }
     context.set_interrupt_message("interrupted; the same command goes on");
     if let Some(member) = member {
         let client = admin.as_ref().ok_or_else(|| {

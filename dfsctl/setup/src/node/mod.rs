@@ -6,6 +6,7 @@ pub mod redundancy;
 use clap::Subcommand;
 use cluster_health::distrust_remedy;
 use dfs_client::v1;
+use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, format, table};
@@ -35,7 +36,11 @@ enum NodeCommand {
     /// End a drain. The copies that are left on the node count again
     Resume { node: String },
     /// Accept that the node lost its missing chunks. The cluster stops listing them there
-    ConfirmLoss { node: String },
+    ConfirmLoss {
+        node: String,
+        #[command(flatten)]
+        countdown: Countdown,
+    },
     /// Believe a node again that has failed a proof of possession, once you have found and removed the cause
     Trust { node: String },
     /// Allow a new disk to take the place of the node's old one. From then on the copies on the old disk are lost
@@ -50,11 +55,17 @@ enum NodeCommand {
         /// Refuse if a chunk of the old disk cannot be read from the other nodes
         #[arg(long)]
         if_redundant: bool,
+        #[command(flatten)]
+        countdown: Countdown,
     },
     /// Remove a node that has no chunks any more
     ///
     /// A server of this name is not taken in any more, until you allow it with `dfsctl node allow`.
-    Remove { node: String },
+    Remove {
+        node: String,
+        #[command(flatten)]
+        countdown: Countdown,
+    },
     /// Let a server take the name of a removed node, with an empty data directory
     Allow { node: String },
 }
@@ -80,7 +91,13 @@ pub async fn run(args: NodeArgs, context: &Context) -> Result<(), CliError> {
             let info = client.resume_node(&node).await?;
             context.output.result(&node_json(&info), || format!("{node} is {}", state(info.state)))
         }
-        NodeCommand::ConfirmLoss { node } => {
+        NodeCommand::ConfirmLoss { node, countdown } => {
+            let before = client.node(&node).await?;
+            if before.absence_held {
+                let plan =
+                    format!("This will give up the {} copies that {node} lacks.", before.absent_chunks);
+                countdown.announce(context, &plan).await?;
+            }
             let info = client.confirm_loss(&node).await?;
             context.output.result(&node_json(&info), || {
                 format!(
@@ -93,7 +110,12 @@ pub async fn run(args: NodeArgs, context: &Context) -> Result<(), CliError> {
             let info = client.trust_node(&node).await?;
             context.output.result(&node_json(&info), || format!("{node} is trusted"))
         }
-        NodeCommand::Replace { node, if_redundant } => {
+        NodeCommand::Replace { node, if_redundant, countdown } => {
+            if if_redundant {
+                redundancy::must_be_redundant(&client, &node, context.output).await?;
+            }
+            countdown.announce(context, &replacement_plan(&client.node(&node).await?)).await?;
+            // Another node may have failed meanwhile.
             if if_redundant {
                 redundancy::must_be_redundant(&client, &node, context.output).await?;
             }
@@ -105,7 +127,16 @@ pub async fn run(args: NodeArgs, context: &Context) -> Result<(), CliError> {
                 )
             })
         }
-        NodeCommand::Remove { node } => {
+        NodeCommand::Remove { node, countdown } => {
+            let before = client.node(&node).await?;
+            // The cluster refuses any other, and says why.
+            if before.chunks == 0 && matches!(before.state(), v1::NodeState::Draining | v1::NodeState::Down) {
+                let plan = format!(
+                    "This will remove {node} at {}. Its data directory is never taken in again.",
+                    before.address
+                );
+                countdown.announce(context, &plan).await?;
+            }
             let done = client.remove_node(&node).await?;
             context
                 .output
@@ -117,6 +148,20 @@ pub async fn run(args: NodeArgs, context: &Context) -> Result<(), CliError> {
                 format!("a server called {node} may register, with an empty data directory")
             })
         }
+    }
+}
+
+pub(crate) fn replacement_plan(node: &v1::NodeInfo) -> String {
+    let plan = format!(
+        "This will give up the old disk of {} at {}, with its {} copies.",
+        node.node_id, node.address, node.chunks
+    );
+    match node.chunks_only_here {
+        0 if node.may_have_last_copies => {
+            format!("{plan}\nIt may also have the last copies of chunks that are not listed on it.")
+        }
+        0 => plan,
+        only => format!("{plan}\nAt least {only} of these chunks cannot be read from the other nodes."),
     }
 }
 
@@ -168,7 +213,12 @@ pub fn listed(nodes: &[v1::NodeInfo]) -> String {
             distrust_remedy(name)
         );
     }
-    for name in nodes.iter().filter(|node| node.degraded).map(|node| &node.node_id) {
+    for name in nodes.iter().filter(|node| node.write_stalled_ms > 0).map(|node| &node.node_id) {
+        lines += &format!("\nwrites to the disk of {name} hang: `dfsctl cluster check` says what to do");
+    }
+    for name in
+        nodes.iter().filter(|node| node.degraded && node.write_stalled_ms == 0).map(|node| &node.node_id)
+    {
         lines +=
             &format!("\n{name} is much slower than the others: check its network link, its MTU and its disk");
     }
@@ -184,6 +234,7 @@ fn shown_state(node: &v1::NodeInfo) -> &'static str {
         _ if !node.waits_for.is_empty() => "waiting",
         (v1::NodeState::Up, _) if node.distrusted => "distrusted",
         (v1::NodeState::Up, disk @ (v1::DiskState::Full | v1::DiskState::ReadOnly)) => disk.word(),
+        (v1::NodeState::Up, _) if node.write_stalled_ms > 0 => "stalled",
         (v1::NodeState::Up, _) if node.degraded => "degraded",
         _ => state(node.state),
     }

@@ -23,6 +23,16 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
             let why = "a recovery is open, so the cluster may not know where the only copies are";
             return Err(refusal(why.to_owned(), "mount the old disk again"));
         }
+        if let Some(lost @ 1..) = status.unreadable_chunks
+            && status.nodes.iter().any(|node| node.node_id == name && node.may_have_last_copies)
+        {
+            let why =
+                format!("{lost} chunks cannot be read from the other nodes, and it may have copies of them");
+            return Err(refusal(
+                why,
+                "mount the old disk again, or start the other chunk servers that are down",
+            ));
+        }
         let is_settled = is_settled(&status, name);
         if poll == 0 || is_settled {
             match client.chunks_only_on(name).await? {
