@@ -77,6 +77,8 @@ with serving(DFS_BUCKETS="photos, backups", DFS_ROOT_USER="", DFS_SERVE_PLAIN_HT
     assert [bucket["Name"] for bucket in generated.s3.list_buckets()["Buckets"]] == ["backups", "photos"]
     generated.s3.put_object(Bucket="photos", Key="a", Body=b"kept")
     assert generated.ways_in() == ALL
+    no_findings = {"ok": True, "problems": [], "warnings": []}
+    until("no finding on one disk", lambda: dfsctl_json("cluster check", code=None) == no_findings)
     dfsctl("s3key create app")
 
 print("  MinIO's pair replaces it, with a warning")

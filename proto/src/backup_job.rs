@@ -18,6 +18,9 @@ static NO_JOB: v1::BackupJob = v1::BackupJob {
     machine: String::new(),
     device: String::new(),
     on_source_device: false,
+    cluster_machine: String::new(),
+    ended: false,
+    in_cluster: false,
 };
 
 /// The name of a schedule is also that of a folder and of a systemd instance.

@@ -70,7 +70,7 @@ fn of_the_content(a: &Machine) -> Result<()> {
     a.refuses("dfsctl cluster check", "s3://offsite/dfs failed")?;
     a.run(add)?;
     a.run("systemctl start dfs-backup@content")?;
-    await_healthy(a)?;
+    a.refuses("dfsctl cluster check", "s3://offsite/dfs is in this cluster itself")?;
     let snapshots = a.run("dfsctl ls dfs://offsite/dfs/snapshots/")?;
     ensure!(snapshots.matches("Z-").count() == 1, "{snapshots}");
     let drilled = documented(a, "cluster backup drill", "--kit $SHARED/recovery-kit")?;

@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 
-use crate::Finding;
 use crate::machines::host_of;
+use crate::setup::{Setup, Supervisor};
 use crate::text::time;
+use crate::{Condition, Finding, Remedy, Step};
 
 const HOUR_MS: u64 = 3_600_000;
 /// A backup may be late by its period, but by no more than this.
@@ -19,9 +20,10 @@ pub fn findings(status: &v1::ClusterStatusResponse, now_ms: u64) -> Vec<Finding>
     let Some(backups) = status.backups.as_ref().filter(|backups| backups.is_recorded) else {
         return Vec::new();
     };
-    let mut found: Vec<Finding> = missing(&backups.records).into_iter().collect();
+    let mut found: Vec<Finding> =
+        missing(&backups.records).filter(|_| !serves_one_disk(status)).into_iter().collect();
     for record in &backups.records {
-        found.extend(failed(record, now_ms).or_else(|| old(record, now_ms)));
+        found.extend(ended(record).or_else(|| failed(record, now_ms)).or_else(|| old(record, now_ms)));
     }
     found.extend(same_device(status));
     found.extend(kit(backups, now_ms));
@@ -36,13 +38,20 @@ fn missing(records: &[v1::BackupRecord]) -> Option<Finding> {
         0 => "no backup is scheduled, and none is recorded".to_owned(),
         last => format!("no backup is scheduled; the last one was made at {}", time(last)),
     };
-    let remedy = "schedule one with `dfsctl cluster backup-schedule add`, or give `--every` to the `dfsctl cluster backup` of your cron job";
-    Some(Finding::warning("backup_missing", message, remedy))
+    Some(Finding::warning("backup_missing", message, [Remedy::ScheduleBackup.step()]))
+}
+
+/// `dfsctl serve` backs up by itself once it has a second disk. With one, each start says that all is lost with it.
+fn serves_one_disk(status: &v1::ClusterStatusResponse) -> bool {
+    matches!(&status.nodes[..], [node] if Setup::of(status).supervisor_of(&node.node_id) == Supervisor::Serve)
 }
 
 /// The records of backups that outlive the device of the metadata. One of content has the metadata too.
 pub(crate) fn elsewhere(status: &v1::ClusterStatusResponse) -> impl Iterator<Item = &v1::BackupRecord> {
-    status.backups.iter().flat_map(|backups| &backups.records).filter(|record| !record.job().on_source_device)
+    status.backups.iter().flat_map(|backups| &backups.records).filter(|record| {
+        let job = record.job();
+        !(job.on_source_device || job.in_cluster || job.ended)
+    })
 }
 
 /// Not beside a schedule that goes elsewhere, and not once other machines have the metadata.
@@ -51,29 +60,59 @@ fn same_device(status: &v1::ClusterStatusResponse) -> Option<Finding> {
     let voters = status.members.iter().filter(|member| member.voter);
     let hosts: BTreeSet<String> = voters.map(|member| host_of(&member.address)).collect();
     (hosts.len() <= 1 && !elsewhere(status).any(v1::BackupRecord::is_scheduled)).then(|| {
-        let message = format!("{} is on the same device as the metadata, and would be lost with it", subject(record));
-        let remedy = "back up to another disk or machine: `dfsctl cluster backup-schedule add`, or `dfsctl cluster backup DIR \
-                      --every PERIOD` in a cron job";
-        Finding::warning("backup_same_device", message, remedy)
+        let message =
+            format!("{} is on the same device as the metadata, and would be lost with it", subject(record));
+        Finding::warning("backup_same_device", message, [Remedy::ScheduleBackup.step()])
+    })
+}
+
+fn ended(record: &v1::BackupRecord) -> Option<Finding> {
+    record.job().ended.then(|| {
+        let message = format!(
+            "{} has ended, because its machine has left the cluster; {}",
+            subject(record),
+            last_success(record)
+        );
+        let name = &record.job().name;
+        Finding::problem(
+            "backup_ended",
+            message,
+            [reschedule(record, "on another machine"), Remedy::EndBackupSchedule.on(name)],
+        )
     })
 }
 
 fn failed(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
-    if !record.last_run_failed {
+    let (job, is_scheduled) = (record.job(), record.is_scheduled());
+    let is_recent = now_ms.saturating_sub(record.failure_unix_ms) < FAILURE_BY_HAND_MS;
+    if !record.last_run_failed || !(is_scheduled || is_recent) {
         return None;
     }
-    let cause = if record.error.is_empty() { String::new() } else { format!(": {}", record.error) };
-    let message = format!("{} failed at {}{cause}", subject(record), time(record.failure_unix_ms));
-    if record.is_scheduled() {
-        return Some(Finding::problem(
-            "backup_failed",
-            format!("{message}; {}", last_success(record)),
-            remedy(record),
-        ));
+    if job.in_cluster {
+        let message = format!("{} is in this cluster itself, and would be lost with it", subject(record));
+        let steps = [
+            reschedule(record, "with a target outside this cluster"),
+            Remedy::EndBackupSchedule.on(&job.name),
+        ];
+        return Some(match is_scheduled {
+            true => Finding::problem("backup_in_cluster", message, steps),
+            false => {
+                Finding::warning("backup_in_cluster", message, "back up to a target outside this cluster")
+            }
+        });
     }
-    let is_recent = now_ms.saturating_sub(record.failure_unix_ms) < FAILURE_BY_HAND_MS;
-    is_recent.then(|| {
-        Finding::warning("backup_failed", message, "mend the cause, and run `dfsctl cluster backup` again")
+    let cause = if record.error.is_empty() { String::new() } else { format!(": {}", record.error) };
+    let message =
+        format!("{} failed at {}{}{cause}", subject(record), time(record.failure_unix_ms), on_machine(job));
+    Some(match is_scheduled {
+        true => {
+            Finding::problem("backup_failed", format!("{message}; {}", last_success(record)), remedy(record))
+        }
+        false => Finding::warning(
+            "backup_failed",
+            message,
+            "mend the cause, and run `dfsctl cluster backup` again",
+        ),
     })
 }
 
@@ -81,8 +120,13 @@ fn old(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
     let (job, from) = (record.job(), record.success_unix_ms.max(record.since_unix_ms));
     let allowed = job.period_ms.saturating_add(job.period_ms.min(MAX_GRACE_MS));
     (record.is_scheduled() && now_ms.saturating_sub(from) > allowed).then(|| {
-        let message =
-            format!("{} is due every {}, and {}", subject(record), job.period(), last_success(record));
+        let message = format!(
+            "{} is due every {}{}, and {}",
+            subject(record),
+            job.period(),
+            on_machine(job),
+            last_success(record)
+        );
         Finding::problem("backup_old", message, remedy(record))
     })
 }
@@ -104,14 +148,29 @@ fn last_success(record: &v1::BackupRecord) -> String {
     }
 }
 
-fn remedy(record: &v1::BackupRecord) -> String {
-    let v1::BackupJob { name, machine, .. } = record.job();
-    let machine = if machine.is_empty() { "its machine" } else { machine.as_str() };
-    format!(
-        "read its log on {machine} (`journalctl -u dfs-backup@{name}`, or that of your cron job or CronJob), and run it again \
-         (`systemctl start dfs-backup@{name}`). If that machine is gone, schedule it on another one, or end it with \
-         `dfsctl cluster backup-schedule rm {name}`"
-    )
+/// Empty for a caller who may not see it.
+fn on_machine(job: &v1::BackupJob) -> String {
+    if job.machine.is_empty() { String::new() } else { format!(" on {}", job.machine) }
+}
+
+fn remedy(record: &v1::BackupRecord) -> [Step; 3] {
+    let (name, elsewhere) = (&record.job().name, reschedule(record, "on another machine"));
+    [
+        Remedy::RunBackup.on(name),
+        elsewhere.only_if(Condition::MachineLost),
+        Remedy::EndBackupSchedule.on(name),
+    ]
+}
+
+/// Under the same name, which ends the finding. Only of a machine that has joined is it known how.
+fn reschedule(record: &v1::BackupRecord, how: &str) -> Step {
+    let job = record.job();
+    let target = if job.content { "--content s3://BUCKET/PREFIX --s3-credentials FILE" } else { "DIR" };
+    let options = format!("{target} --name {} --every {}", job.name, job.period().replace('m', "min"));
+    Remedy::ScheduleBackup.on(&job.name).worded(match job.cluster_machine.is_empty() {
+        true => format!("schedule it again {how}, with `--name {}`", job.name),
+        false => format!("schedule it again {how}: `dfsctl cluster backup-schedule add {options}`"),
+    })
 }
 
 fn kit(backups: &v1::BackupStatus, now_ms: u64) -> Option<Finding> {
@@ -126,7 +185,8 @@ fn kit(backups: &v1::BackupStatus, now_ms: u64) -> Option<Finding> {
     let (why, remedy) = if !backups.trusts_kit_root {
         (
             "it has another root CA",
-            "confirm the kit that has the current root with `dfsctl pki check-kit DIR`, and copy that one",
+            "confirm the kit that has the current root with `dfsctl pki check-kit DIR`, and copy that one. Keep the other for \
+             older backups",
         )
     } else if backups.needed_master_key_ids.iter().any(|id| !kit.master_key_ids.contains(id)) {
         ("it lacks the current master key", CHECK)
@@ -170,6 +230,19 @@ mod tests {
         assert_eq!(codes(&backups, 37), []);
         backups.records[0].last_run_failed = true;
         assert_eq!(codes(&backups, 37), [("backup_failed", Problem)]);
+    }
+
+    #[test]
+    fn a_schedule_that_has_ended_or_writes_into_the_cluster_is_a_problem() {
+        for (ended, code) in [(true, "backup_ended"), (false, "backup_in_cluster")] {
+            let mut backups = daily();
+            let record = &mut backups.records[0];
+            record.job = Some(v1::BackupJob { ended, in_cluster: !ended, ..record.job().clone() });
+            record.last_run_failed = true;
+            assert_eq!(codes(&backups, 1), [(code, Problem)]);
+            let status = v1::ClusterStatusResponse { backups: Some(backups), ..Default::default() };
+            assert_eq!(elsewhere(&status).count(), 0);
+        }
     }
 
     #[test]

@@ -83,13 +83,26 @@ pub fn file_system_of(data_dir: &Path) -> Option<String> {
 }
 
 fn file_system_in(data_dir: &Path, mountinfo: &str) -> Option<String> {
-    let mounts = mountinfo.lines().filter_map(|line| Some((Mount::parse(line)?, line)));
-    // Of several at one point the last is on top.
-    let (mount, line) = mounts
-        .filter(|(mount, _)| data_dir.starts_with(&mount.point))
-        .max_by_key(|(mount, _)| mount.point.as_os_str().len())?;
+    let (mount, line) = mount_of(data_dir, mountinfo)?;
     let pool = line.split_once(" - zfs ").and_then(|(_, source)| source.split(['/', ' ']).next());
     Some(pool.map_or_else(|| mount.device.to_owned(), |pool| format!("zfs:{pool:.64}")))
+}
+
+/// The source of the mount that has `file`, with the file's path in it: `dfs://photos/2026/a.jpg`. Blocks on the disk.
+pub fn source_of(file: &Path) -> Option<PathBuf> {
+    let (file, mountinfo) = (fs::canonicalize(file).ok()?, read(Path::new(MOUNTINFO)).ok()?);
+    let (mount, line) = mount_of(&file, &mountinfo)?;
+    let source = unescape(line.split_once(" - ")?.1.split(' ').nth(1)?);
+    let root = unescape(line.split(' ').nth(3)?.trim_start_matches('/'));
+    Some(source.join(root).join(file.strip_prefix(&mount.point).ok()?))
+}
+
+fn mount_of<'m>(path: &Path, mountinfo: &'m str) -> Option<(Mount<'m>, &'m str)> {
+    let mounts = mountinfo.lines().filter_map(|line| Some((Mount::parse(line)?, line)));
+    // Of several at one point the last is on top.
+    mounts
+        .filter(|(mount, _)| path.starts_with(&mount.point))
+        .max_by_key(|(mount, _)| mount.point.as_os_str().len())
 }
 
 fn read(path: &Path) -> io::Result<String> {

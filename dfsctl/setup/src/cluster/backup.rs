@@ -3,6 +3,8 @@
 //! cluster its outcome.
 
 mod drill;
+pub(crate) mod ending;
+mod in_cluster;
 mod list;
 mod record;
 mod schedule;
@@ -20,9 +22,8 @@ use serde_json::json;
 use super::content_report::{add_fields, integrity, losses_text};
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, format};
-pub(crate) use schedule::{
-    DEFAULT_FOLDER, ScheduleCommand, follow_layout, run as run_schedule, set_up, withdraw,
-};
+pub(crate) use record::this_machine;
+pub(crate) use schedule::{DEFAULT_FOLDER, ScheduleCommand, follow_layout, run as run_schedule, set_up};
 
 /// Exactly what `dfsctl cluster init --restore` needs.
 const KEEP: &str = "To restore it with `dfsctl cluster init --restore BACKUP --kit DIR`, you also need the recovery kit: master.key, \
@@ -70,7 +71,7 @@ struct BackupJobArgs {
     #[arg(long)]
     content: bool,
     /// Afterwards delete all but the newest N complete snapshots, and what only the others need [default: keep all]
-    #[arg(long, value_name = "N", requires = "content", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    #[arg(long, value_name = "N", requires = "content", value_parser = crate::flag_values::count(1..=1000_u16))]
     keep_last: Option<u16>,
     /// Tell the cluster that cron or a CronJob repeats this command so often. It then reports a backup that is late
     #[arg(long, value_name = "PERIOD", value_parser = record::parse_period)]
@@ -85,8 +86,11 @@ struct BackupJobArgs {
     s3: S3Flags,
 }
 
-/// A backup is complete also if its result cannot be printed.
-type Printed = Result<(), CliError>;
+struct CompleteBackup {
+    /// It is complete also if its result cannot be printed.
+    printed: Result<(), CliError>,
+    is_in_cluster: bool,
+}
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
     match args.command {
@@ -135,8 +139,11 @@ async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Conte
     } else {
         back_up_metadata(target, args, &client, context).await
     };
-    record::tell_outcome(&client, &job, outcome.as_ref().err(), context.output).await;
-    outcome?
+    match &outcome {
+        Ok(backup) if backup.is_in_cluster => in_cluster::report(&client, job, context.output).await,
+        _ => record::tell_outcome(&client, &job, outcome.as_ref().err(), context.output).await,
+    }
+    outcome?.printed
 }
 
 async fn back_up_metadata(
@@ -144,7 +151,7 @@ async fn back_up_metadata(
     args: &BackupJobArgs,
     client: &Client,
     context: &Context,
-) -> Result<Printed, CliError> {
+) -> Result<CompleteBackup, CliError> {
     args.mount_point.as_deref().map_or(Ok(()), target::must_be_mounted)?;
     let target = dir.to_string_lossy();
     let mut folder = BackupFolder::open_or_make(dir)?;
@@ -157,7 +164,8 @@ async fn back_up_metadata(
     let (backup, fetched) =
         fetch_state(client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
-    Ok(report(dir, &backup, fetched, context))
+    let is_in_cluster = in_cluster::has_folder(client, dir).await;
+    Ok(CompleteBackup { printed: report(dir, &backup, fetched, context), is_in_cluster })
 }
 
 async fn back_up_content(
@@ -165,7 +173,7 @@ async fn back_up_content(
     args: &BackupJobArgs,
     client: &Client,
     context: &Context,
-) -> Result<Printed, CliError> {
+) -> Result<CompleteBackup, CliError> {
     let repository = &Repository::open(&url.to_string_lossy(), args.s3.open(context.output)).await?;
     context.set_interrupt_message(
         "interrupted; earlier backups are whole, and the same command sends only what is still missing",
@@ -204,7 +212,8 @@ async fn back_up_content(
         }
         text + &sentence(state, done.fetched_bytes) + &losses_text(&done.losses, "not backed up")
     });
-    verdict(done).map(|()| printed)
+    let is_in_cluster = in_cluster::has_snapshot(client, &target, &done.snapshot).await;
+    verdict(done).map(|()| CompleteBackup { printed, is_in_cluster })
 }
 
 fn verdict(done: BackupReport) -> Result<(), CliError> {
@@ -230,7 +239,7 @@ fn verdict(done: BackupReport) -> Result<(), CliError> {
     Err(CliError { message: format!("snapshot {name} is complete, but {what}: {}", error.message), ..error })
 }
 
-fn report(dir: &Path, backup: &Backup, fetched: u64, context: &Context) -> Printed {
+fn report(dir: &Path, backup: &Backup, fetched: u64, context: &Context) -> Result<(), CliError> {
     let value = json!({
         "dir": dir,
         "taken": backup.taken,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use cluster_health::machines::disk_of_member;
+use cluster_health::machines::{disk_of_member, machine_of};
 use serde::Deserialize;
 
 use super::SETTINGS_DIR;
@@ -17,6 +17,7 @@ pub(crate) struct InstalledServer {
     pub file: PathBuf,
     #[serde(skip)]
     pub unit: String,
+    pub id: Option<String>,
     pub ca: PathBuf,
     pub cert: PathBuf,
     pub key: PathBuf,
@@ -69,6 +70,12 @@ pub(crate) fn metadata_settings() -> PathBuf {
 /// Of one of this machine's metadata servers.
 pub(crate) fn master_key_file() -> Option<PathBuf> {
     settings_files().ok()?.iter().find_map(|file| InstalledServer::read(file).ok()?.master_key_file)
+}
+
+/// Under which this machine has joined.
+pub(crate) fn machine_name() -> Option<String> {
+    let name = |file: &PathBuf| machine_of(&InstalledServer::read(file).ok()?.id?).map(str::to_owned);
+    settings_files().ok()?.iter().find_map(name)
 }
 
 /// Those of metadata servers first, because the others depend on them.

@@ -38,7 +38,12 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
     let mut row = ctx.get::<BackupRecords>(&Field)?.unwrap_or_default();
     let (mut job, now) = (c.job.clone().unwrap_or_default(), ctx.unix_ms);
     job.device.clear();
-    job.on_source_device &= ctx.feature_level()? >= RELEASE_0_11;
+    if ctx.feature_level()? < RELEASE_0_11 {
+        (job.on_source_device, job.ended, job.in_cluster) = (false, false, false);
+        job.cluster_machine.clear();
+    } else if forms::node_id(&job.cluster_machine).is_err() {
+        job.cluster_machine.clear();
+    }
     if c.event() == BackupEvent::Unscheduled {
         row.records.retain(|record| record.job().name != job.name);
     } else {
@@ -78,6 +83,8 @@ fn note(record: &mut v1::BackupRecord, job: v1::BackupJob, c: &v1::RecordBackup,
         *record = v1::BackupRecord { since_unix_ms, ..Default::default() };
     }
     if !job.name.is_empty() || !record.is_scheduled() {
+        // Another machine goes on with it, and its first run may take days.
+        record.last_run_failed &= !record.job().ended;
         record.job = Some(job);
     }
     match c.event() {
@@ -126,6 +133,22 @@ mod tests {
         assert_eq!(records(&world), ["daily /a false", " /c false"]);
         world.ok(admin, event("daily", "", BackupEvent::Unscheduled));
         assert_eq!(records(&world), [" /c false"]);
+    }
+
+    #[test]
+    fn a_schedule_stays_ended_until_it_is_added_again() {
+        for (level, is_known) in [(RELEASE_0_10, false), (RELEASE_0_11, true)] {
+            let mut world = World::at_level(level);
+            let mut end = event("daily", "/a", BackupEvent::Failed);
+            if let Kind::RecordBackup(v1::RecordBackup { job: Some(job), .. }) = &mut end {
+                job.ended = true;
+            }
+            let record = |world: &World| query::backup_records(&world.kv).unwrap().records.remove(0);
+            world.ok(world.admin, end);
+            assert_eq!((record(&world).job().ended, record(&world).last_run_failed), (is_known, true));
+            world.ok(world.admin, event("daily", "/a", BackupEvent::Scheduled));
+            assert_eq!((record(&world).job().ended, record(&world).last_run_failed), (false, !is_known));
+        }
     }
 
     #[test]

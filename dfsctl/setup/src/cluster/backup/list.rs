@@ -44,7 +44,8 @@ pub(super) async fn run(context: &Context) -> Result<(), CliError> {
         let mut text = table::table(header, &["KIND", "MACHINE"], all.iter().map(row));
         for record in all.iter().filter(|record| record.last_run_failed) {
             let ([name, ..], at) = (row(record), format::time(record.failure_unix_ms));
-            text += &format!("\n\n{name} failed at {at}: {}", format::printable(&record.error));
+            let verb = if record.job().ended { "ended" } else { "failed" };
+            text += &format!("\n\n{name} {verb} at {at}: {}", format::printable(&record.error));
         }
         text
     })

@@ -8,11 +8,16 @@ use dfs_proto::backup_job::{MAX_TEXT_BYTES, MIN_PERIOD_MS, check_name};
 use dfs_transfer::backup::is_s3_url;
 use dfs_types::input::parse_duration_ms;
 
+use crate::machine::installed;
 use crate::{CliError, Exit, Output, format};
 
 pub(super) fn parse_period(text: &str) -> Result<u64, String> {
     let ms = parse_duration_ms(text)?;
-    if ms < MIN_PERIOD_MS { Err("write at least a minute, such as 30m, 6h or 1d".to_owned()) } else { Ok(ms) }
+    if ms < MIN_PERIOD_MS {
+        Err("write at least a minute, such as 30min, 6h or 1d".to_owned())
+    } else {
+        Ok(ms)
+    }
 }
 
 pub(super) fn parse_name(text: &str) -> Result<String, String> {
@@ -47,8 +52,9 @@ pub(super) fn job(target: &Path, content: bool, period_ms: Option<u64>, name: Op
         content,
         target: bounded(&full_target(target)),
         machine: this_machine(),
+        cluster_machine: installed::machine_name().unwrap_or_default(),
         device: if content { String::new() } else { server_kit::device::backing_of(target).device },
-        on_source_device: false,
+        ..Default::default()
     };
     if period_ms.is_some() {
         job.name = name.unwrap_or(job.kind()).to_owned();
@@ -56,7 +62,7 @@ pub(super) fn job(target: &Path, content: bool, period_ms: Option<u64>, name: Op
     job
 }
 
-pub(super) fn this_machine() -> String {
+pub(crate) fn this_machine() -> String {
     bounded(std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim())
 }
 

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 use dfs_client::v1::{self, BackupEvent};
 use dfs_client::{ApiKeyOptions, Client};
 use dfs_transfer::backup::BackupFolder;
-use dfs_types::ids::{from_hex, hex};
+use dfs_types::ids::hex;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::ending::{EndCause, forget, revoke_key, withdraw};
 use super::record::{self, parse_name, parse_period, records};
 use super::target::{mount_point, try_bucket, try_folder};
 use super::{BackupJobArgs, KEEP};
@@ -71,7 +72,7 @@ pub struct AddArgs {
     #[arg(long, value_parser = parse_name)]
     name: Option<String>,
     /// After each run delete all but the newest N complete snapshots [default: keep all]
-    #[arg(long, value_name = "N", requires = "content", value_parser = clap::value_parser!(u16).range(1..=1000))]
+    #[arg(long, value_name = "N", requires = "content", value_parser = crate::flag_values::count(1..=1000_u16))]
     keep_last: Option<u16>,
     #[command(flatten)]
     s3: S3Flags,
@@ -137,7 +138,7 @@ pub(crate) async fn follow_layout(
         }
     } else if let Some(schedule) = LocalSchedule::read(SECOND_DISK)?.filter(|_| layout.members.len() > 1) {
         schedule.uninstall().await?;
-        withdraw(client, &schedule, output).await?;
+        withdraw(client, &schedule, EndCause::NotWanted, output).await?;
     }
     Ok(())
 }
@@ -152,7 +153,7 @@ async fn add(args: &AddArgs, context: &Context) -> Result<(), CliError> {
     let former = known
         .iter()
         .map(v1::BackupRecord::job)
-        .find(|former| former.name == *name && !former.has_target_of(&job));
+        .find(|former| former.name == *name && !former.ended && !former.has_target_of(&job));
     if let Some(former) = former.filter(|_| !LocalSchedule::read(name).is_ok_and(|local| local.is_some())) {
         let message =
             format!("the schedule {name} exists on {}, and backs up to {}", former.machine, former.target);
@@ -232,20 +233,6 @@ async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<Loca
     Ok(schedule)
 }
 
-async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
-    let Some(id) = from_hex::<16>(&schedule.credential_id) else { return };
-    match client.revoke_api_key(&id).await {
-        Err(error) if Exit::from(error.code) != Exit::NotFound => {
-            output.warning(format!(
-                "the API key {} of the schedule is not revoked: {}",
-                format::id(&id),
-                error.message
-            ));
-        }
-        _ => {}
-    }
-}
-
 async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
     let (client, local) = (context.client().await, LocalSchedule::read(name)?);
     let Some(local) = local else {
@@ -268,7 +255,7 @@ async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
     }
     // First, because the cluster may be gone.
     local.uninstall().await?;
-    withdraw(&client, &local, context.output).await.map_err(|error| {
+    withdraw(&client, &local, EndCause::NotWanted, context.output).await.map_err(|error| {
         let message =
             format!("the timer and its keys are removed, but the cluster was not told: {}", error.message);
         CliError { message, ..error }
@@ -277,37 +264,6 @@ async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
     context.output.result(&json!({ "name": name, "timer_removed": true }), || {
         format!("The schedule {name} has ended. Its backups stay.")
     })
-}
-
-/// Tells the cluster that a schedule of this machine has ended, and revokes its key.
-pub(crate) async fn withdraw(client: &Client, local: &LocalSchedule, output: Output) -> Result<(), CliError> {
-    let (name, known) = (&local.name, records(client).await?.unwrap_or_default());
-    match taken_over_by(&known, name, &record::this_machine()) {
-        Some(other) => output.warning(format!(
-            "the cluster goes on watching {name}, because {} has that schedule too. If it has not: `dfsctl cluster \
-             backup-schedule rm {name}`",
-            format::printable(other)
-        )),
-        None => drop(forget(client, name).await?),
-    }
-    revoke_key(client, local, output).await;
-    Ok(())
-}
-
-/// The other machine that has last reported under this name. A schedule is often added there before it ends here.
-fn taken_over_by<'r>(known: &'r [v1::BackupRecord], name: &str, this_machine: &str) -> Option<&'r str> {
-    let job = known.iter().filter_map(|record| record.job.as_ref()).find(|job| job.name == name)?;
-    (job.machine != this_machine).then_some(job.machine.as_str())
-}
-
-/// Returns what the cluster had under this name.
-async fn forget(client: &Client, name: &str) -> Result<Option<v1::BackupJob>, CliError> {
-    let known = records(client).await?.unwrap_or_default();
-    let job = known.into_iter().filter_map(|record| record.job).find(|job| job.name == name);
-    if let Some(job) = &job {
-        client.record_backup(job, BackupEvent::Unscheduled, "").await?;
-    }
-    Ok(job)
 }
 
 fn no_schedule(name: &str) -> CliError {
@@ -331,18 +287,4 @@ async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
     let outcome = super::back_up_and_record(Path::new(&schedule.target), &args, &own).await;
     own.keep_known_servers();
     outcome
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_schedule_that_has_moved_stays_watched() {
-        let job = v1::BackupJob { name: "content".into(), machine: "b".into(), ..Default::default() };
-        let known = [v1::BackupRecord { job: Some(job), ..Default::default() }];
-        assert_eq!(taken_over_by(&known, "content", "a"), Some("b"));
-        assert_eq!(taken_over_by(&known, "content", "b"), None);
-        assert_eq!(taken_over_by(&known, "metadata", "a"), None);
-    }
 }

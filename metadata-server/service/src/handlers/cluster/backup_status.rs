@@ -44,6 +44,7 @@ impl Session {
                 if let Some(job) = &mut record.job {
                     job.target.clear();
                     job.machine.clear();
+                    job.cluster_machine.clear();
                 }
             }
         }

@@ -1,0 +1,134 @@
+//! What the cluster is told when a backup schedule ends. One that ends with its machine keeps its record, as a problem, until
+//! an operator adds it elsewhere or removes it.
+
+use cluster_health::machines::Machine;
+use dfs_client::Client;
+use dfs_client::v1::{self, BackupEvent};
+use dfs_types::ids::from_hex;
+
+use super::record::{self, records};
+use crate::machine::backup_timer::LocalSchedule;
+use crate::{CliError, Exit, Output, format};
+
+#[derive(Clone, Copy)]
+pub(crate) enum EndCause {
+    NotWanted,
+    MachineLeft,
+}
+
+/// For the plan of a removal.
+pub(crate) fn step(name: &str, target: &str) -> String {
+    format!("end the backup schedule {name}, which writes to {target}")
+}
+
+pub(crate) fn notice(name: &str, target: &str) -> String {
+    format!(
+        "the backup {name} to {target} has ended: `dfsctl cluster backup-schedule add` on another machine goes on with it"
+    )
+}
+
+pub(crate) fn schedules_of(machines: &[Machine], status: &v1::ClusterStatusResponse) -> Vec<v1::BackupJob> {
+    let scheduled =
+        status.backups.iter().flat_map(|backups| &backups.records).filter(|record| record.is_scheduled());
+    let jobs = scheduled.map(v1::BackupRecord::job);
+    jobs.filter(|job| !job.ended && machines.iter().any(|machine| runs_on(job, machine))).cloned().collect()
+}
+
+/// By the host's name only if nothing else is known, because a replacement may have the same one.
+fn runs_on(job: &v1::BackupJob, machine: &Machine) -> bool {
+    if !job.cluster_machine.is_empty() {
+        return job.cluster_machine == machine.name;
+    }
+    let (host, label) = (machine.host(), machine.host().split('.').next().unwrap_or_default());
+    [machine.name.as_str(), host, label].iter().any(|name| name.eq_ignore_ascii_case(&job.machine))
+}
+
+/// As a failure, which a cluster at feature level 10 reports too.
+pub(crate) async fn record_end(client: &Client, job: &v1::BackupJob) -> Result<(), CliError> {
+    // Another machine may have taken the schedule over while this one drained.
+    if records(client).await?.iter().flatten().any(|record| record.job() == job) {
+        let ended = v1::BackupJob { ended: true, ..job.clone() };
+        client.record_backup(&ended, BackupEvent::Failed, "its machine has left the cluster").await?;
+    }
+    Ok(())
+}
+
+/// Tells the cluster that a schedule of this machine has ended, and revokes its key.
+pub(crate) async fn withdraw(
+    client: &Client,
+    local: &LocalSchedule,
+    cause: EndCause,
+    output: Output,
+) -> Result<(), CliError> {
+    let (name, known) = (&local.name, records(client).await?.unwrap_or_default());
+    match taken_over_by(&known, name, &record::this_machine()) {
+        Some(other) => output.warning(format!(
+            "the cluster goes on watching {name}, because {} has that schedule too. If it has not: `dfsctl cluster \
+             backup-schedule rm {name}`",
+            format::printable(other)
+        )),
+        None => match (cause, known.iter().find(|record| record.job().name == *name)) {
+            (EndCause::MachineLeft, Some(record)) => record_end(client, record.job()).await?,
+            _ => drop(forget(client, name).await?),
+        },
+    }
+    revoke_key(client, local, output).await;
+    Ok(())
+}
+
+/// The other machine that has last reported under this name. A schedule is often added there before it ends here.
+fn taken_over_by<'r>(known: &'r [v1::BackupRecord], name: &str, this_machine: &str) -> Option<&'r str> {
+    let job = known.iter().filter_map(|record| record.job.as_ref()).find(|job| job.name == name)?;
+    (job.machine != this_machine).then_some(job.machine.as_str())
+}
+
+/// Returns what the cluster had under this name.
+pub(super) async fn forget(client: &Client, name: &str) -> Result<Option<v1::BackupJob>, CliError> {
+    let known = records(client).await?.unwrap_or_default();
+    let job = known.into_iter().filter_map(|record| record.job).find(|job| job.name == name);
+    if let Some(job) = &job {
+        client.record_backup(job, BackupEvent::Unscheduled, "").await?;
+    }
+    Ok(job)
+}
+
+pub(super) async fn revoke_key(client: &Client, schedule: &LocalSchedule, output: Output) {
+    let Some(id) = from_hex::<16>(&schedule.credential_id) else { return };
+    match client.revoke_api_key(&id).await {
+        Err(error) if Exit::from(error.code) != Exit::NotFound => {
+            output.warning(format!(
+                "the API key {} of the schedule is not revoked: {}",
+                format::id(&id),
+                error.message
+            ));
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_schedule_of_a_replacement_does_not_end_with_the_old_machine() {
+        let old = Machine { name: "b".into(), servers: Vec::new() };
+        let ends = |host: &str, joined: &str| {
+            runs_on(
+                &v1::BackupJob { machine: host.into(), cluster_machine: joined.into(), ..Default::default() },
+                &old,
+            )
+        };
+        assert!(ends("storage7", "b") && ends("B", ""));
+        assert!(!ends("b", "b2") && !ends("a", ""));
+    }
+
+    #[test]
+    fn a_schedule_that_has_moved_stays_watched() {
+        let job = v1::BackupJob { name: "content".into(), machine: "b".into(), ..Default::default() };
+        let known = [v1::BackupRecord { job: Some(job), ..Default::default() }];
+        assert_eq!(taken_over_by(&known, "content", "a"), Some("b"));
+        assert_eq!(taken_over_by(&known, "content", "b"), None);
+        assert_eq!(taken_over_by(&known, "metadata", "a"), None);
+    }
+}
