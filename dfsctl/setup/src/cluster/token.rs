@@ -10,6 +10,7 @@ use dfs_client::v1::{self, ServerRole};
 use dfs_proto::join::{MAX_DISKS, MAX_TOKEN_LIFETIME_MS};
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::{NodeId, OsEntropy};
+use dfsctl_kit::expiry::Expiry;
 use serde::Serialize;
 use serde_json::json;
 use transport::{ChainSummary, Tls};
@@ -76,14 +77,14 @@ pub(crate) struct OfferArgs {
     /// The zone of the chunk servers
     #[arg(long, value_name = "NAME")]
     zone: Option<String>,
-    /// How long a token can be used, at most 7d
+    /// How long a token can be used, or until which date; at most 7d
     #[arg(long, value_name = "TIME", value_parser = parse_lifetime, default_value = "1h")]
     pub expires: u64,
 }
 
 /// `cluster init` makes its tokens last, so the cluster's own refusal would come after the whole set-up.
 fn parse_lifetime(text: &str) -> Result<u64, String> {
-    match format::parse_duration_ms(text)? {
+    match Expiry::parse(text)?.lifetime_ms() {
         lifetime_ms @ 1..=MAX_TOKEN_LIFETIME_MS => Ok(lifetime_ms),
         _ => Err("a join token lasts more than 0 seconds, and at most 7 days".to_owned()),
     }
@@ -210,6 +211,17 @@ async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Res
         None => None,
     };
     let has_default_roles = args.roles.is_empty() && old.is_none();
+    if let Some(old) =
+        old.as_ref().filter(|old| args.roles.is_empty() && !old.roles.contains(&ServerRole::Metadata))
+        && (old.had_member || !has_grown(&status.members))
+    {
+        context.output.warning(format!(
+            "this token is for no metadata server, because {} has none now. The cluster has {}: for one more, add `--roles \
+             metadata-server,chunk-server,gateway`",
+            old.machine.name,
+            status.members.len()
+        ));
+    }
     let roles = match (args.roles.is_empty(), &old) {
         (false, _) => args.roles,
         (true, Some(old)) => old.roles.clone(),

@@ -1,9 +1,12 @@
 //! Fits a join token to what the cluster has: more disks for one of its machines, or a machine in the place of another.
 
-use cluster_health::machines::{Machine, disk_number, host_of, machine_of, machines};
-use dfs_client::Client;
-use dfs_client::v1::{self, ServerRole};
+use std::collections::BTreeSet;
 
+use cluster_health::machines::{Machine, disk_number, host_of, machine_of, machines};
+use dfs_client::v1::{self, ServerRole};
+use dfs_client::{Client, ErrorCode};
+
+use super::disk_layout::has_grown;
 use super::removal_plan::server_of;
 use super::select;
 use crate::interrupted::quoted;
@@ -35,6 +38,8 @@ pub(crate) struct Predecessor {
     pub machine: Machine,
     pub roles: Vec<ServerRole>,
     pub disks: u32,
+    /// It had a metadata server, which is no member any more.
+    pub had_member: bool,
     first_node: Option<v1::NodeInfo>,
     gateway_hosts: Vec<String>,
     /// Of all machines that the cluster has or had.
@@ -48,24 +53,60 @@ impl Predecessor {
         client: &Client,
     ) -> Result<Self, CliError> {
         let all = machines(status);
-        let machine = select::find(&all, typed)?.ok_or_else(|| select::not_found(typed))?;
+        // Only the certificates still name the servers that a recovery or a removal has taken out.
+        let certificates = client.certificates().await?.certificates;
+        let name = select::normalized(typed);
+        let former = || certificates.iter().filter_map(|info| machine_of(server_of(info)));
+        let machine = match select::find(&all, typed)? {
+            Some(machine) => machine,
+            None if former().any(|former| former == name) => Machine { name, servers: Vec::new() },
+            None => return Err(select::not_found(typed)),
+        };
+        let certified = |role: ServerRole| -> BTreeSet<&str> {
+            let servers =
+                certificates.iter().filter_map(|info| info.certificate.as_ref()?.server.split_once('/'));
+            let own = servers.filter(|(word, name)| {
+                *word == role.word() && machine_of(name) == Some(machine.name.as_str())
+            });
+            own.map(|(_, name)| name).collect()
+        };
+        let had_member = machine.with_role(ServerRole::Metadata).next().is_none()
+            && !certified(ServerRole::Metadata).is_empty();
+        let mut nodes: Vec<v1::NodeInfo> = machine.nodes(status).into_iter().cloned().collect();
+        if nodes.is_empty() && machine.is_down() {
+            for name in certified(ServerRole::Chunk) {
+                match client.node(name).await {
+                    Err(error) if error.code == ErrorCode::NodeNotFound => {}
+                    node => nodes.push(node?),
+                }
+            }
+        }
         // The status forgets a gateway that is down.
         let gateway = client.enrollment().await?.servers.into_iter().find(|server| {
             server.role() == ServerRole::Gateway && machine_of(&server.name) == Some(machine.name.as_str())
         });
         let has = |role: &ServerRole| {
-            machine.with_role(*role).next().is_some() || (*role == ServerRole::Gateway && gateway.is_some())
+            machine.with_role(*role).next().is_some()
+                || match role {
+                    // Not if another machine has taken its place in the quorum.
+                    ServerRole::Metadata => {
+                        had_member && (!has_grown(&status.members) || status.members.len().is_multiple_of(2))
+                    }
+                    ServerRole::Chunk => !nodes.is_empty(),
+                    _ => gateway.is_some() || (machine.is_down() && !certified(*role).is_empty()),
+                }
         };
         let roles = ServerRole::ALL.into_iter().filter(has).collect();
-        let certificates = client.certificates().await?.certificates;
-        let former = certificates.iter().filter_map(|info| machine_of(server_of(info))).map(str::to_owned);
-        let nodes = machine.nodes(status);
         Ok(Self {
             roles,
+            had_member,
             disks: (nodes.len() as u32).clamp(1, dfs_proto::join::MAX_DISKS),
-            first_node: nodes.first().map(|node| (*node).clone()),
+            first_node: nodes.first().cloned(),
             gateway_hosts: gateway.into_iter().flat_map(|server| server.hosts).skip(1).collect(),
-            taken_names: former.chain(all.into_iter().map(|machine| machine.name)).collect(),
+            taken_names: former()
+                .map(str::to_owned)
+                .chain(all.into_iter().map(|machine| machine.name))
+                .collect(),
             machine,
         })
     }
@@ -118,7 +159,7 @@ pub(crate) async fn after_approval(client: &Client) -> Vec<String> {
         let name = format::printable(&old.name);
         format!("\n{name} is down. If it is gone for good:\n\n  {}", removal_line(old))
     };
-    super::removal_plan::RemovalPlan::absent(&status).machines.iter().map(next).collect()
+    super::removal_plan::RemovalPlan::down(&status).machines.iter().map(next).collect()
 }
 
 #[cfg(test)]
