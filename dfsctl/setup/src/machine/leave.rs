@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use dfs_client::{Client, Config, ErrorCode, v1};
+use dfs_client::{Client, Config, v1};
 use dfs_types::{Clock as _, ClusterId, SystemClock};
+use dfsctl_kit::countdown::Countdown;
 use serde_json::json;
 use transport::Role;
 
@@ -16,7 +17,8 @@ use super::member_label::MemberLabel;
 use super::removal_plan::{RemovalPlan, server_of};
 use super::system::{self, RENEWAL_TIMER, make_dir, systemctl};
 use super::{RECOVERY_KIT, SETTINGS_DIR, client_config, leave_checks, remove, renew};
-use crate::cluster::backup::withdraw;
+use crate::cluster::backup::ending::{self, EndCause, withdraw};
+use crate::cluster::backup::this_machine;
 use crate::{CliError, Context, Exit, format, private_file, text_file};
 
 const EXAMPLES: &str = "\
@@ -28,7 +30,8 @@ Examples:
 /// Take this machine out of its cluster: disable its servers, and delete their settings and keys. Needs root
 ///
 /// With an admin key it first does what `dfsctl machine remove` does. Without one, that command must have run elsewhere. With
-/// the last server, the machine's backup schedules end. Data directories and backups stay as they are.
+/// the last server, the machine's backup schedules end, which `dfsctl cluster check` reports.
+/// Data directories and backups stay as they are.
 #[derive(clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub struct LeaveArgs {
@@ -38,6 +41,8 @@ pub struct LeaveArgs {
     /// Do not ask the cluster. Settings and keys are moved to /etc/dfs/former/ and not deleted
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    countdown: Countdown,
 }
 
 pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
@@ -54,7 +59,7 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
         |server: &&LocalServer| named.is_empty() || named.iter().any(|name| name == server.name());
     let leaving: Vec<&LocalServer> = all.iter().filter(is_leaving).collect();
     leave_checks::must_leave_no_member_behind(&leaving, &all)?;
-    let mut admin = None;
+    let (mut admin, mut removal) = (None, None);
     if !args.force {
         let clusters: Vec<_> =
             leaving.iter().map(|server| (server.name(), server.identity.cluster)).collect();
@@ -71,18 +76,26 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
         }
         admin = leaving[0].admin(context).await?;
         match &admin {
-            Some(client) => take_out(&own, client, context).await?,
+            Some(client) => {
+                let plan = plan_removal(&own, client).await?;
+                removal = Some((remove::check(&plan, client, context.output).await?, plan));
+            }
             None => must_be_out(&own, &of_cluster).await?,
         }
     }
-    context.set_interrupt_message("interrupted; the same command goes on");
     let is_whole = leaving.len() == all.len();
+    let names: Vec<&str> = leaving.iter().map(|server| server.name()).collect();
+    let schedules = if is_whole { schedules_of(all[0].identity.cluster, context) } else { Vec::new() };
+    let in_cluster = removal.iter().flat_map(|(removal, plan)| removal.steps(plan)).collect();
+    args.countdown.announce(context, &describe(in_cluster, &schedules, &names, args.force)).await?;
+    if let Some(((removal, plan), client)) = removal.zip(admin.as_ref()) {
+        context.output.note(remove::carry_out(&plan, removal, client, context).await?.text());
+    }
+    context.set_interrupt_message("interrupted; the same command goes on");
     let former = args
         .force
         .then(|| Path::new(SETTINGS_DIR).join(format!("former/{}", SystemClock::new().unix_millis())));
-    if is_whole {
-        end_backups(all[0].identity.cluster, admin.as_ref(), former.as_deref(), context).await?;
-    }
+    end_backups(schedules, admin.as_ref(), former.as_deref(), context).await?;
     let units =
         leaving.iter().map(|server| server.settings.unit.as_str()).chain(is_whole.then_some(RENEWAL_TIMER));
     systemctl(&["disable", "--now"].into_iter().chain(units).collect::<Vec<_>>()).await?;
@@ -109,7 +122,6 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
     kept.extend(former);
     let mut seen = BTreeSet::new();
     kept.retain(|path| path.exists() && seen.insert(path.clone()));
-    let names: Vec<&str> = leaving.iter().map(|server| server.name()).collect();
     context.output.result(&json!({ "servers": names, "kept": kept }), || {
         let mut text = format!("Stopped and taken off this machine: {}", names.join(", "));
         if !kept.is_empty() {
@@ -120,6 +132,35 @@ pub async fn run(args: LeaveArgs, context: &Context) -> Result<(), CliError> {
         }
         text
     })
+}
+
+/// With the host's name, for an operator who is in the wrong terminal. `steps`: those of the removal from the cluster.
+fn describe(
+    mut steps: Vec<String>,
+    schedules: &[LocalSchedule],
+    servers: &[&str],
+    keeps_keys: bool,
+) -> String {
+    for step in schedules.iter().map(|schedule| ending::step(&schedule.name, &schedule.target)) {
+        if !steps.contains(&step) {
+            steps.push(step);
+        }
+    }
+    let keys = if keeps_keys {
+        "move their settings and keys away, without asking the cluster"
+    } else {
+        "delete their settings and keys"
+    };
+    steps.push(format!("stop and disable {}, and {keys}", servers.join(", ")));
+    format!("You are on {}. This will\n  {}", this_machine(), steps.join("\n  "))
+}
+
+fn schedules_of(cluster: ClusterId, context: &Context) -> Vec<LocalSchedule> {
+    let mut all = LocalSchedule::all();
+    all.retain(|schedule| {
+        !context.read_config(&schedule.config_file()).is_ok_and(|config| config.cluster_id != cluster)
+    });
+    all
 }
 
 /// For a member that the cluster has just removed.
@@ -137,7 +178,7 @@ fn has_own_certificate(server: &LocalServer) -> bool {
         || text_file::read(&server.settings.file).is_ok_and(|text| text.contains(MANAGED_MARK))
 }
 
-async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) -> Result<(), CliError> {
+async fn plan_removal(servers: &[&LocalServer], client: &Client) -> Result<RemovalPlan, CliError> {
     let (status, certificates) = (client.status().await?, client.certificates().await?.certificates);
     // After a recovery or an adoption, another key has the name of a server whose own is revoked.
     let is_superseded = |server: &LocalServer| {
@@ -161,8 +202,7 @@ async fn take_out(servers: &[&LocalServer], client: &Client, context: &Context) 
             leave_checks::must_not_run_elsewhere(server, &state, &status)?;
         }
     }
-    context.output.note(remove::carry_out(&plan, client, false, context).await?.text());
-    Ok(())
+    Ok(plan)
 }
 
 /// The cluster renews the certificate of every server that it still counts on, and says so to the holder of the key.
@@ -183,12 +223,7 @@ async fn must_be_out(servers: &[&LocalServer], all: &[&LocalServer]) -> Result<(
     for server in servers {
         let request = renew::request(&server.settings, &text_file::read(&server.settings.cert)?)?;
         match caller.renew(&request).await {
-            Err(error)
-                if error.code == ErrorCode::PermissionDenied
-                    && error.message.contains("gets no certificate") => {}
-            Err(error)
-                if error.code == ErrorCode::Unauthenticated
-                    && error.message.to_lowercase().contains("revoked") => {}
+            Err(error) if matches!(error.reason().as_str(), "server_retired" | "certificate_revoked") => {}
             Err(error) => {
                 let message = format!(
                     "cannot tell whether the cluster still needs {}: {}",
@@ -213,16 +248,13 @@ async fn must_be_out(servers: &[&LocalServer], all: &[&LocalServer]) -> Result<(
 
 /// Each schedule has an admin key. With `former`, the cluster is not told, and the keys of the S3 server are kept for a restore.
 async fn end_backups(
-    cluster: ClusterId,
+    schedules: Vec<LocalSchedule>,
     admin: Option<&Client>,
     former: Option<&Path>,
     context: &Context,
 ) -> Result<(), CliError> {
-    for schedule in LocalSchedule::all() {
+    for schedule in schedules {
         let (name, file) = (&schedule.name, schedule.config_file());
-        if context.read_config(&file).is_ok_and(|config| config.cluster_id != cluster) {
-            continue;
-        }
         let client = match (former, admin) {
             (Some(former), _) => {
                 let dir = file.with_file_name("");
@@ -236,15 +268,13 @@ async fn end_backups(
             (None, None) => Some(context.of_cluster(Some(file), None).client().await),
         };
         schedule.uninstall().await?;
-        context.output.warning(format::printable(&format!(
-            "the backup {name} to {} has ended: `dfsctl cluster backup-schedule add` on another machine goes on with it",
-            schedule.target
-        )));
+        context.output.warning(ending::notice(name, &schedule.target));
         if let Some(client) = client
-            && let Err(error) = async { withdraw(&client?, &schedule, context.output).await }.await
+            && let Err(error) =
+                async { withdraw(&client?, &schedule, EndCause::MachineLeft, context.output).await }.await
         {
             context.output.warning(format!(
-                "the cluster was not told: {}. There, run `dfsctl cluster backup-schedule rm {name}`",
+                "the cluster was not told, and reports {name} only once it is late: {}",
                 error.message
             ));
         }

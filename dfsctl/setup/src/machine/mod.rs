@@ -27,6 +27,8 @@ pub mod join;
 pub mod leave;
 pub(crate) mod member_list;
 pub mod offer;
+pub(crate) mod removal_checks;
+pub(crate) mod removal_plan;
 pub mod renew;
 pub mod restart;
 
@@ -39,7 +41,6 @@ mod local;
 mod member_label;
 mod network;
 mod plan;
-mod removal_plan;
 mod remove;
 mod restore;
 mod select;

@@ -9,8 +9,29 @@ use dfs_client::v1::{self, NodeState, ServerRole};
 use super::select;
 use crate::{CliError, Exit};
 
+/// Longer than a reboot with a check of the file systems.
+const ABSENT_AFTER_MS: u64 = 3_600_000;
+
+/// Why `--absent` leaves a silent node, if it does.
+pub(super) fn why_expected_back(node: &v1::NodeInfo) -> Option<String> {
+    if !node.waits_for.is_empty() {
+        return Some("its server runs, and `dfsctl node ls` says what it waits for".to_owned());
+    }
+    if node.maintenance_until_unix_ms > 0 {
+        return Some("it is in maintenance".to_owned());
+    }
+    match node.absent_ms {
+        _ if node.missed_recovery => None,
+        Some(ABSENT_AFTER_MS..) => None,
+        Some(_) => Some("it has been silent for less than an hour, and may come back".to_owned()),
+        None => Some(
+            "the leader runs an older release, which does not say how long it has been silent".to_owned(),
+        ),
+    }
+}
+
 #[derive(Default)]
-pub(super) struct RemovalPlan {
+pub(crate) struct RemovalPlan {
     pub servers: Vec<Server>,
     /// Those that go as a whole.
     pub machines: Vec<Machine>,
@@ -77,9 +98,26 @@ impl RemovalPlan {
         Self { servers, former_servers: names.to_vec(), ..Self::default() }
     }
 
-    /// Nodes that are down, and machines of which nothing runs. What is in maintenance is expected back, and a server
-    /// that waits for its disk runs.
+    /// What is down and not expected back. Only nodes tell how long a machine has been down.
     pub fn absent(status: &v1::ClusterStatusResponse) -> Self {
+        let mut plan = Self::down(status);
+        let is_absent = |node: &v1::NodeInfo| why_expected_back(node).is_none();
+        plan.machines.retain(|machine| {
+            let nodes = machine.nodes(status);
+            !nodes.is_empty() && nodes.into_iter().all(is_absent)
+        });
+        plan.servers.retain(|server| match server.role {
+            ServerRole::Chunk => {
+                status.nodes.iter().any(|node| node.node_id == server.name && is_absent(node))
+            }
+            _ => plan.machines.iter().any(|machine| machine.servers.contains(server)),
+        });
+        plan
+    }
+
+    /// Nodes that are down, and machines of which nothing runs, for however short a time. What is in maintenance is expected
+    /// back, and a server that waits for its disk runs.
+    pub fn down(status: &v1::ClusterStatusResponse) -> Self {
         let is_absent = |node: &v1::NodeInfo| {
             let is_down = matches!(node.state(), NodeState::Down | NodeState::Draining);
             is_down && !node.is_alive && node.maintenance_until_unix_ms == 0 && node.waits_for.is_empty()
@@ -132,11 +170,11 @@ impl RemovalPlan {
             || self.former_machines.iter().any(|former| machine_of(name) == Some(former.as_str()))
     }
 
-    /// Voters that stay, and how many of them answer.
+    /// Voters that stay, and how many of them take entries.
     pub fn voters_left(&self, status: &v1::ClusterStatusResponse) -> (usize, usize) {
         let left =
             || status.members.iter().filter(|one| one.voter && !self.has(ServerRole::Metadata, &one.name));
-        (left().count(), left().filter(|one| one.reachable).count())
+        (left().count(), left().filter(|one| one.counts_for_quorum()).count())
     }
 
     /// The bucket with the most copies or shards of a chunk, if the nodes that stay are fewer: then no drain would end.
@@ -194,6 +232,7 @@ mod tests {
             state: (*state).into(),
             is_alive: *state == NodeState::Up,
             chunks: 1,
+            absent_ms: Some(ABSENT_AFTER_MS),
             ..Default::default()
         };
         v1::ClusterStatusResponse { nodes: nodes.iter().map(node).collect(), ..Default::default() }
@@ -231,6 +270,33 @@ mod tests {
         );
         let covered = ["gateway/b-gateway", "gateway/a-gateway", "gateway/b2-gateway", "issuing CA"];
         assert_eq!(covered.map(|server| plan.covers(&certificate(server))), [true, false, false, false]);
+    }
+
+    /// `--absent` took a machine that had been off for 17 seconds.
+    #[test]
+    fn a_machine_that_reboots_is_not_absent() {
+        let taken = |absent_ms, missed_recovery| {
+            let mut status = status(&[("b-disk1", NodeState::Down), ("b-disk2", NodeState::Down)]);
+            (status.nodes[1].absent_ms, status.nodes[1].missed_recovery) = (absent_ms, missed_recovery);
+            for name in ["b-meta", "diskless-meta"] {
+                status.members.push(v1::Member {
+                    name: name.into(),
+                    address: "h:2".into(),
+                    ..Default::default()
+                });
+            }
+            RemovalPlan::absent(&status)
+                .servers
+                .into_iter()
+                .map(|server| server.name)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        assert_eq!([taken(Some(17_000), false), taken(None, false)], ["b-disk1"; 2]);
+        assert_eq!(
+            [taken(Some(17_000), true), taken(Some(ABSENT_AFTER_MS), false)],
+            ["b-meta b-disk1 b-disk2"; 2]
+        );
     }
 
     #[test]

@@ -1,22 +1,17 @@
-//! `dfsctl machine remove`: drains and removes the nodes, removes the member, and revokes the certificates. The cluster checks
-//! each step again, so the checks here only keep a removal from beginning that could not end.
-
-use std::time::Duration;
+//! `dfsctl machine remove`: drains and removes the nodes, removes the member, and revokes the certificates.
 
 use cluster_health::machines::{Server, machines};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
+use dfsctl_kit::countdown::Countdown;
 use serde::Serialize;
 
-use super::removal_plan::{RemovalPlan, is_of, refusal, server_of, shared_gateways};
+use super::removal_checks::{must_keep_chunks, must_keep_quorum};
+use super::removal_plan::{RemovalPlan, is_of, server_of, shared_gateways, why_expected_back};
 use super::select;
-use crate::interrupted::quoted;
+use crate::cluster::backup::ending;
 use crate::node::drain;
 use crate::{CliError, Context, Output, format};
-
-/// A replacement that was approved a moment ago gets so many pauses to register its disks.
-const JOIN_POLLS: u32 = 60;
-const JOIN_POLL: Duration = Duration::from_secs(1);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -34,13 +29,15 @@ pub(super) struct RemoveArgs {
     /// Machines as `dfsctl machine ls` names them, or single servers
     #[arg(value_name = "NAME", value_delimiter = ',', required_unless_present = "absent")]
     names: Vec<String>,
-    /// Every chunk server that is down and every machine of which no server runs, except those in maintenance
-    /// or waiting for a disk
+    /// Every chunk server and machine that has been down for an hour, or since the last recovery, except those in
+    /// maintenance or waiting for a disk
     #[arg(long, conflicts_with = "names")]
     absent: bool,
     /// Check, and list what would be removed
     #[arg(long)]
     dry_run: bool,
+    #[command(flatten)]
+    countdown: Countdown,
 }
 
 #[derive(Serialize)]
@@ -50,16 +47,42 @@ pub(super) struct Removal {
     /// The servers whose certificates were revoked.
     revoked: Vec<String>,
     dry_run: bool,
+    #[serde(skip)]
+    certificates: Vec<v1::ServerCertificate>,
+    /// The backup schedules of the machines that go.
+    #[serde(skip)]
+    schedules: Vec<v1::BackupJob>,
 }
 
 impl Removal {
+    /// A line for each step that it would take.
+    pub fn steps(&self, plan: &RemovalPlan) -> Vec<String> {
+        let line = |server: &Server| {
+            let verb = if server.role == ServerRole::Chunk { "drain and remove" } else { "remove" };
+            let state = if server.is_up { "runs" } else { "is down" };
+            format!("{verb} {} at {}, which {state}", server.name, server.host)
+        };
+        let mut steps: Vec<String> =
+            plan.servers.iter().filter(|server| server.role != ServerRole::Gateway).map(line).collect();
+        if !self.revoked.is_empty() {
+            steps.push(format!("revoke the certificates of {}", self.revoked.join(", ")));
+        }
+        steps.extend(self.schedules.iter().map(|job| ending::step(&job.name, &job.target)));
+        steps
+    }
+
     pub fn text(&self) -> String {
-        let [removed, revoked] =
-            if self.dry_run { ["would remove", "would revoke"] } else { ["removed", "revoked"] };
+        let [removed, revoked, ended] = if self.dry_run {
+            ["would remove", "would revoke", "would end"]
+        } else {
+            ["removed", "revoked", "ended"]
+        };
+        let schedules = self.schedules.iter().map(|job| job.name.clone()).collect();
         let parts = [
             (removed, "chunk servers", &self.nodes),
             (removed, "metadata servers", &self.members),
             (revoked, "certificates", &self.revoked),
+            (ended, "backup schedules", &schedules),
         ];
         let lines = parts.iter().filter(|(.., names)| !names.is_empty());
         let lines: Vec<_> =
@@ -88,16 +111,19 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
         }
     }
     if args.absent {
-        let silent = status.nodes.iter().filter(|node| !node.is_alive);
-        for node in silent.filter(|node| plan.servers.iter().all(|server| server.name != node.node_id)) {
-            let why = match node.waits_for.is_empty() {
-                true => "it is in maintenance, or has only just gone silent",
-                false => "its server runs, and `dfsctl node ls` says what it waits for",
-            };
-            context.output.warning(format!("{} stays unless you name it: {why}", node.node_id));
+        warn_of_those_that_stay(&plan, &status, context.output);
+    }
+    let mut removal = check(&plan, &client, context.output).await?;
+    if !args.dry_run {
+        let steps = removal.steps(&plan);
+        if !steps.is_empty() {
+            args.countdown.announce(context, &format!("This will\n  {}", steps.join("\n  "))).await?;
+        }
+        removal = carry_out(&plan, removal, &client, context).await?;
+        for job in &removal.schedules {
+            context.output.warning(ending::notice(&job.name, &job.target));
         }
     }
-    let removal = carry_out(&plan, &client, args.dry_run, context).await?;
     context.output.result(&removal, || {
         let mut text = removal.text();
         // With names, because a bare `leave` also takes out the other servers there.
@@ -114,13 +140,24 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
     })
 }
 
-pub(super) async fn carry_out(
-    plan: &RemovalPlan,
-    client: &Client,
-    dry_run: bool,
-    context: &Context,
-) -> Result<Removal, CliError> {
-    let output = context.output;
+fn warn_of_those_that_stay(plan: &RemovalPlan, status: &v1::ClusterStatusResponse, output: Output) {
+    let stays = |name: &str, why: &str| output.warning(format!("{name} stays unless you name it: {why}"));
+    let silent = status.nodes.iter().filter(|node| !node.is_alive);
+    for node in silent.filter(|node| plan.servers.iter().all(|server| server.name != node.node_id)) {
+        stays(&node.node_id, why_expected_back(node).as_deref().unwrap_or("it has only just gone silent"));
+    }
+    for machine in
+        RemovalPlan::down(status).machines.iter().filter(|machine| machine.nodes(status).is_empty())
+    {
+        stays(
+            &machine.name,
+            "it has no chunk server, so the cluster does not know how long it has been down",
+        );
+    }
+}
+
+/// A dry run.
+pub(super) async fn check(plan: &RemovalPlan, client: &Client, output: Output) -> Result<Removal, CliError> {
     let (status, certificates) = (client.status().await?, client.certificates().await?.certificates);
     must_keep_quorum(plan, &status, output)?;
     must_keep_chunks(plan, &status, client, output).await?;
@@ -129,11 +166,24 @@ pub(super) async fn carry_out(
     let mut revoked: Vec<String> = revoking.iter().map(|info| server_of(info).to_owned()).collect();
     revoked.sort();
     revoked.dedup();
-    let removal =
-        Removal { nodes: names(ServerRole::Chunk), members: names(ServerRole::Metadata), revoked, dry_run };
-    if dry_run {
-        return Ok(removal);
-    }
+    let mut whole = machines(&status);
+    whole.retain(|machine| machine.servers.iter().all(|server| plan.servers.contains(server)));
+    Ok(Removal {
+        nodes: names(ServerRole::Chunk),
+        members: names(ServerRole::Metadata),
+        revoked,
+        dry_run: true,
+        certificates: revoking.iter().filter_map(|info| info.certificate.clone()).collect(),
+        schedules: ending::schedules_of(&whole, &status),
+    })
+}
+
+pub(super) async fn carry_out(
+    plan: &RemovalPlan,
+    removal: Removal,
+    client: &Client,
+    context: &Context,
+) -> Result<Removal, CliError> {
     // By the names of servers, because a host leads to nothing once they are removed.
     let all: std::collections::BTreeSet<&str> =
         removal.nodes.iter().chain(&removal.members).chain(&removal.revoked).map(String::as_str).collect();
@@ -142,9 +192,12 @@ pub(super) async fn carry_out(
     let steps = async {
         // A dead voter weighs on the quorum, so it goes first. One that runs helps until the drains have ended.
         remove_members(plan.with_role(ServerRole::Metadata).filter(|member| !member.is_up), client).await?;
-        remove_nodes(&removal.nodes, client, output).await?;
+        remove_nodes(&removal.nodes, client, context.output).await?;
         remove_members(plan.with_role(ServerRole::Metadata).filter(|member| member.is_up), client).await?;
-        for certificate in revoking.iter().flat_map(|info| &info.certificate) {
+        for job in &removal.schedules {
+            ending::record_end(client, job).await?;
+        }
+        for certificate in &removal.certificates {
             client.revoke_certificate(certificate).await?;
         }
         Ok::<_, CliError>(())
@@ -153,7 +206,7 @@ pub(super) async fn carry_out(
         let hint = error.hint.iter().map(|hint| format!("{hint}\n")).collect::<String>();
         error.with_hint(format!("{hint}the removal is not complete: {again}"))
     })?;
-    Ok(removal)
+    Ok(Removal { dry_run: false, ..removal })
 }
 
 async fn remove_members<'s>(
@@ -174,110 +227,12 @@ async fn remove_nodes(nodes: &[String], client: &Client, output: Output) -> Resu
     }
     for begun in draining {
         output.note(format!("draining {} ({} chunks)", begun.node_id, begun.chunks));
-        let drained = drain::follow(client, begun, output).await?;
-        client.remove_node(&drained.node_id).await?;
+        drain::follow(client, begun, output).await?;
+    }
+    for node in nodes {
+        client.remove_node(node).await?;
     }
     Ok(())
-}
-
-fn must_keep_quorum(
-    plan: &RemovalPlan,
-    status: &v1::ClusterStatusResponse,
-    output: Output,
-) -> Result<(), CliError> {
-    if plan.with_role(ServerRole::Metadata).next().is_none() {
-        return Ok(());
-    }
-    let (left, answering) = plan.voters_left(status);
-    if 2 * answering <= left {
-        let message =
-            format!("{left} metadata servers would be left, of which {answering} answer: that is no quorum");
-        return Err(refusal(message, format!("start those that are down, or {}", replacement_first(plan))));
-    }
-    if left < 3 {
-        output.warning(format!(
-            "with {left} metadata servers left, none may fail: add one with `dfsctl cluster token create NAME=HOST --roles \
-             metadata-server,chunk-server,gateway`"
-        ));
-    }
-    Ok(())
-}
-
-fn replacement_first(plan: &RemovalPlan) -> String {
-    match plan.machines.first() {
-        Some(old) => format!(
-            "let its replacement join first, at this or another host:\n\n  dfsctl cluster token create {} --replaces {}\n",
-            quoted(old.host()),
-            quoted(&old.name)
-        ),
-        None => "add one first, with `dfsctl disk add` or `dfsctl cluster token create`".to_owned(),
-    }
-}
-
-async fn must_keep_chunks(
-    plan: &RemovalPlan,
-    status: &v1::ClusterStatusResponse,
-    client: &Client,
-    output: Output,
-) -> Result<(), CliError> {
-    if plan.with_role(ServerRole::Chunk).next().is_none() {
-        return Ok(());
-    }
-    if status.recovery.is_some() {
-        let message =
-            "a recovery is open, so a node may have the only copies of chunks that are not listed".to_owned();
-        return Err(refusal(
-            message,
-            "start every machine that still exists, then `dfsctl cluster end-recovery`",
-        ));
-    }
-    for dead in plan.with_role(ServerRole::Chunk).filter(|server| !server.is_up) {
-        if let Some(only @ 1..) = client.chunks_only_on(&dead.name).await? {
-            let message = format!(
-                "{} is down, and {only} of its chunks cannot be read from the other nodes",
-                dead.name
-            );
-            let hint = "start it, or any other chunk server that is down. `dfsctl cluster fsck` names the files, and \
-                        docs/operations/nodes.md says what to do if they are lost";
-            return Err(refusal(message, hint));
-        }
-    }
-    let buckets = client.buckets().await?;
-    let mut polls = 0;
-    loop {
-        let now = client.status().await?;
-        let Some(why) = plan.too_wide(&now, &buckets) else { break };
-        if polls == JOIN_POLLS || !is_disk_joining(&now, client).await {
-            let hint = format!(
-                "keep fewer copies (`dfsctl bucket set BUCKET --copies N`), or {}",
-                replacement_first(plan)
-            );
-            return Err(refusal(why, hint));
-        }
-        if polls == 0 {
-            output.note("waiting for the chunk servers that are joining");
-        }
-        polls += 1;
-        tokio::time::sleep(JOIN_POLL).await;
-    }
-    // Only an estimate, so it refuses nothing.
-    let running =
-        plan.with_role(ServerRole::Chunk).filter(|server| server.is_up).map(|server| server.name.clone());
-    let shares = client.plan_balance(Vec::new(), running.collect()).await;
-    if shares.is_ok_and(|shares| shares.unplaced_bytes > 0) {
-        output.warning(
-            "the other nodes may lack the space for all chunks: the drain then waits until you add a disk",
-        );
-    }
-    Ok(())
-}
-
-/// Whether a chunk server is admitted and has not registered yet.
-async fn is_disk_joining(status: &v1::ClusterStatusResponse, client: &Client) -> bool {
-    let is_new = |server: &v1::EnrolledServer| {
-        server.role() == ServerRole::Chunk && status.nodes.iter().all(|node| node.node_id != server.name)
-    };
-    client.enrollment().await.is_ok_and(|enrollment| enrollment.servers.iter().any(is_new))
 }
 
 fn to_revoke<'c>(

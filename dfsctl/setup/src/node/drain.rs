@@ -6,7 +6,9 @@ use dfs_client::{Client, v1};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
 use super::node_json;
-use crate::{CliError, Context, Output};
+use crate::machine::removal_checks::is_disk_joining;
+use crate::machine::removal_plan::RemovalPlan;
+use crate::{CliError, Context, Exit, Output};
 use admin_json::node_state as state;
 
 pub(super) const EXAMPLES: &str = "Examples:
@@ -20,6 +22,9 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) async fn run(client: &Client, node: &str, wait: bool, context: &Context) -> Result<(), CliError> {
     let mut info = client.drain_node(node).await?;
+    if let Some(why) = too_few_nodes(client, node).await {
+        context.output.warning(format!("{why}: {}", ways_out(node)));
+    }
     if wait {
         context.set_interrupt_message(format!(
             "the drain of {node} goes on; `dfsctl node show {node}` says what is left, `dfsctl node resume {node}` ends it"
@@ -32,7 +37,7 @@ pub(super) async fn run(client: &Client, node: &str, wait: bool, context: &Conte
     })
 }
 
-/// Until nothing is left on the node.
+/// Until nothing is left on the node, or the drain stands still and the cluster has too few nodes for it.
 pub async fn follow(client: &Client, begun: v1::NodeInfo, output: Output) -> Result<v1::NodeInfo, CliError> {
     let bar = bar(output, begun.chunks);
     let (mut least, mut since, mut told) = (begun.chunks, Instant::now(), false);
@@ -52,11 +57,37 @@ pub async fn follow(client: &Client, begun: v1::NodeInfo, output: Output) -> Res
         if info.chunks < least {
             (least, since, told) = (info.chunks, Instant::now(), false);
         } else if since.elapsed() >= PATIENCE && !told {
+            if let Some(why) = too_few_nodes(client, &info.node_id).await {
+                bar.finish_and_clear();
+                return Err(CliError { exit: Exit::Conflict, ..CliError::failed(why) }
+                    .with_hint(ways_out(&info.node_id)));
+            }
             told = true;
             bar.suspend(|| output.note(waits_for(&info)));
         }
         tokio::time::sleep(LOOK).await;
     }
+}
+
+/// It goes by the buckets, of which the node may have no chunk. So it refuses no drain that makes progress.
+async fn too_few_nodes(client: &Client, node: &str) -> Option<String> {
+    let (mut status, buckets) = (client.status().await.ok()?, client.buckets().await.ok()?);
+    if is_disk_joining(&status, client).await {
+        return None;
+    }
+    // These are worth waiting for too.
+    for down in status.nodes.iter_mut().filter(|other| other.state() == v1::NodeState::Down) {
+        down.set_state(v1::NodeState::Suspect);
+    }
+    let why = RemovalPlan::of_servers(&[node.to_owned()], &status).too_wide(&status, &buckets)?;
+    Some(format!("the drain of {node} cannot end, because {why}"))
+}
+
+fn ways_out(node: &str) -> String {
+    format!(
+        "add a disk, and the drain goes on. Or end it with `dfsctl node resume {node}`. A disk can be replaced without a drain: \
+         `dfsctl disk replace` and `dfsctl node replace --if-redundant` check that the other nodes can rebuild its chunks"
+    )
 }
 
 fn waits_for(info: &v1::NodeInfo) -> String {

@@ -38,6 +38,11 @@ pub fn open_recovery(kv: &dyn KvRead) -> Result<Option<v1::RecoveryRow>, DfsErro
     Ok(rows::get::<Recovery>(kv, &Field)?.filter(|row| !row.ended))
 }
 
+/// Whether it is open or has ended.
+pub fn last_recovery(kv: &dyn KvRead) -> Result<Option<v1::RecoveryRow>, DfsError> {
+    Ok(rows::get::<Recovery>(kv, &Field)?)
+}
+
 /// Position at which the last recovery began; 0: there was none. For new files only copies with an epoch from
 /// there on count.
 pub fn recovered_at(kv: &dyn KvRead) -> Result<u64, DfsError> {
