@@ -14,6 +14,8 @@ pub(super) fn a_removed_machine(a: &Machine, d: &Machine) -> Result<()> {
     d.run("test -z \"$(find /etc/dfs -name '*.toml' -o -name 'd-*' -o -name api.key)\"")?;
     d.run("test -z \"$(find /etc/systemd/system -name 'dfs-*')\"")?;
     d.run("test -e /mnt/disk1/IDENTITY && test -e /var/backups/of-d/backup.json")?;
+    a.refuses("dfsctl cluster check", "/var/backups/of-d has ended")?;
+    a.run("dfsctl cluster backup-schedule rm of-d")?;
     let schedules = a.run("dfsctl cluster backup-schedule ls")?;
     ensure!(!schedules.contains("of-d"), "{schedules}");
     Ok(())

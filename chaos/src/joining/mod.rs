@@ -8,6 +8,7 @@ mod refusals;
 mod renewal;
 mod restart;
 pub mod restoring;
+pub mod retiring;
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::{Child, ChildStderr, Stdio};

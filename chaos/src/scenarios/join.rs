@@ -42,3 +42,19 @@ pub const INIT_THREE_DISKS: Scenario = Scenario {
     run: |_| joining::one_machine::disks::three(),
     ..Scenario::DEFAULT
 };
+
+pub const MACHINES_GO: Scenario = Scenario {
+    name: "machines-go",
+    about: "Ctrl-C on a terminal cancels what cannot be undone, and a machine that reboots is not absent. A disk that is not \
+            mounted and a schedule that ends are problems. After a lost quorum, replacements get their members.",
+    run: |context| joining::retiring::machines(context.seed),
+    ..Scenario::DEFAULT
+};
+
+pub const SIX_DISKS: Scenario = Scenario {
+    name: "six-disks",
+    about: "With 4+2 on six disks, a drain says that it cannot end, and the disk is replaced without one. A backup into the \
+            cluster itself does not count.",
+    run: |_| joining::retiring::six_disks(),
+    ..Scenario::DEFAULT
+};
