@@ -108,6 +108,12 @@ pub(super) async fn maintenance(args: MaintenanceArgs, context: &Context) -> Res
             .warning(format!("it is not ok to stop {name}: {}", format::printable(&finding.message)));
     }
     let nodes: Vec<String> = machine.with_role(ServerRole::Chunk).map(|server| server.name.clone()).collect();
+    if nodes.is_empty() && !args.end {
+        context.output.warning(format!(
+            "no maintenance is recorded for a machine without chunk servers: `ok-to-stop` relies on {name} until it is \
+             stopped, and `cluster check` then reports it as down"
+        ));
+    }
     let mut until = None;
     if let Some(first) = nodes.first() {
         client.set_maintenance(&machine.name, &nodes, args.lifetime.unwrap_or(0)).await?;
