@@ -78,8 +78,10 @@ fn restore(cluster: &Cluster, seed: u64, are_stopped: bool) -> Result<()> {
         until("the files to come back", PATIENCE, || check_files(cluster, seed, &["--timeout=5"]))?;
     }
     check_files(cluster, seed, &["--timeout=10"])?;
-    drain(FIRST, SECOND)?;
-    FIRST.iter().try_for_each(|node| cluster.dfsctl(["node", "remove", node]).map(drop))?;
+    for node in FIRST {
+        cluster.dfsctl(["node", "drain", node, "--wait"])?;
+        cluster.dfsctl(["node", "remove", node])?;
+    }
     check_files(cluster, seed, &[])
 }
 
