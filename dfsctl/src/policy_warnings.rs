@@ -27,7 +27,11 @@ fn warnings(statement: &Statement) -> Vec<String> {
             format!("the Deny of {action} on {folder} does not protect the files in it: they are {files}")
         })
     };
-    folders.filter_map(warning).collect()
+    let padded =
+        resources.iter().filter(|resource| resource.ends_with(char::is_whitespace)).map(|resource| {
+            format!("the Deny of {action} on {resource:?} protects only keys that end in a blank")
+        });
+    folders.filter_map(warning).chain(padded).collect()
 }
 
 fn sounds_like_files(action: &str) -> bool {
@@ -42,6 +46,7 @@ mod tests {
     fn a_deny_that_misses_the_files_gets_a_warning() {
         for (action, resources, count) in [
             ("s3:DeleteObject", &["b"][..], 1),
+            ("s3:DeleteObject", &["b/* "], 1),
             ("s3:Delete*", &["b"], 1),
             ("s3:GetObject", &["b/private/"], 1),
             ("s3:GetObject", &["b/private/", "b/private/*"], 0),
