@@ -138,8 +138,9 @@ fn choose(mut left: Vec<Left>, lost: &[String]) -> Option<Left> {
     }
     // A later term counts for nothing in a log that ends before what another server has applied.
     let applied = left.iter().map(|one| one.says.applied_index).max()?;
+    let reaches = |one: &Left| one.says.applied_index == applied || one.says.last_log_index > applied;
     // If one says that a majority answers it, that is so, even if we do not reach the others.
-    left.into_iter().max_by_key(|one| (one.says.majority, one.says.last_log_index >= applied, one.last()))
+    left.into_iter().max_by_key(|one| (one.says.majority, reaches(one), one.last()))
 }
 
 fn look_only(best: &Left, context: &Context) -> Result<CliError, CliError> {

@@ -161,10 +161,9 @@ impl Greeter {
 
     /// Refuses a candidate that lacks what this member has applied, and that Raft would take for up to date.
     pub fn admit_candidate(&self, name: &str, request: &VoteRequest) -> Result<(), Status> {
-        let own = self.extent();
-        let is_short =
-            request.last_log_id.is_some_and(|last| last.index < own.applied && Some(last) >= own.last);
-        if is_short || self.rollback_guard.evidence.fork_with(name).is_some() {
+        if self.extent().is_passed_over_by(request.last_log_id)
+            || self.rollback_guard.evidence.fork_with(name).is_some()
+        {
             return Err(Status::failed_precondition(
                 "this member has applied entries that the candidate lacks",
             ));

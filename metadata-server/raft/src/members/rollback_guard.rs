@@ -49,7 +49,12 @@ impl Acknowledged {
         if self.vote.map(|vote| vote.leader_id) < before.vote.map(|vote| vote.leader_id) {
             return Some(format!("its vote is {:?}, but it had voted {:?}", self.vote, before.vote));
         }
-        if self.committed < before.committed {
+        // An entry of a later term in the place of a committed one is from a leader that went back too.
+        let is_overwritten = self
+            .committed
+            .zip(before.committed)
+            .is_some_and(|(now, had)| now != had && now.index <= had.index);
+        if self.committed < before.committed || is_overwritten {
             return Some(format!("its log ends at {:?}, but it had {:?}", self.committed, before.committed));
         }
         None
@@ -210,6 +215,12 @@ impl Extent {
             || (self.last >= other.last && (self.applied >= other.applied || is_same_leader))
     }
 
+    /// Whether Raft takes a log that ends at `last` for newer, although it lacks what this member has applied. Then neither
+    /// votes for the other.
+    pub fn is_passed_over_by(&self, last: Option<LogId>) -> bool {
+        self.last.is_some() && last > self.last && last.is_some_and(|last| last.index <= self.applied)
+    }
+
     /// Whether this member has all that `other` has. Never true in both directions.
     pub fn outranks(&self, other: &Self) -> bool {
         self.includes(other) && (!other.includes(self) || self > other)
@@ -237,6 +248,7 @@ mod tests {
         assert_eq!(had(2, 7).behind(&had(2, 7)), None);
         assert_eq!(had(3, 8).behind(&had(2, 7)), None);
         assert!(had(2, 6).behind(&had(2, 7)).is_some());
+        assert!(had(5, 6).behind(&had(2, 7)).is_some());
         assert!(had(1, 7).behind(&had(2, 7)).is_some());
         assert_eq!(Acknowledged { vote: Some(Vote::new(2, 1)), ..had(2, 7) }.behind(&had(2, 7)), None);
         assert!(Acknowledged::default().behind(&had(1, 0)).is_some());

@@ -131,7 +131,11 @@ pub async fn survey(local: &Local) -> Survey {
                     greeting.ok().filter(|one| one.hello.raft_id == raft_id || one.is_forked)
                 {
                     let answer = &greeting.hello;
-                    (member.applied, member.votes) = (Extent::of(answer).applied, !greeting.stands_apart());
+                    let (own, theirs) = (local.greeter.extent(), Extent::of(answer));
+                    let is_at_odds = answer.lineage.is_some()
+                        && (own.is_passed_over_by(theirs.last) || theirs.is_passed_over_by(own.last));
+                    (member.applied, member.votes) =
+                        (theirs.applied, !greeting.stands_apart() && !is_at_odds);
                     member.awaits_choice = greeting.is_forked && answer.knows_fork;
                     member.last = Some((answer.last_log_term, answer.last_log_index));
                     return (raft_id, member);
@@ -202,7 +206,8 @@ fn refusal(survey: &Survey, own: &str, lost: &BTreeSet<String>) -> Option<String
 /// As in an election, unless a log ends before what the other has applied: its later term is from after a rollback.
 fn is_newer(member: &Surveyed, own: &Survey) -> bool {
     let end = |last: Option<(u64, u64)>| last.map_or(0, |(_, index)| index);
-    member.applied > end(own.last) || (member.last > own.last && end(member.last) >= own.applied)
+    (member.applied > own.applied && member.applied >= end(own.last) && member.last != own.last)
+        || (member.last > own.last && end(member.last) > own.applied)
 }
 
 /// Makes a group of this member alone out of its own log and state. `first` begins the new history.
