@@ -75,6 +75,13 @@ fn advice_is_followed(cluster: &Cluster, seed: u64) -> Result<()> {
         "{message}"
     );
     is_refused(cluster, "cluster end-recovery", "went back in time")?;
+    is_refused(cluster, "machine remove m3 --dry-run", "went back in time")?;
+    is_refused(
+        cluster,
+        &format!("cluster backup {}", cluster.scratch().join("backup").display()),
+        "went back in time",
+    )?;
+    ensure!(run(cluster, "cluster members ls")?.contains("voter: ahead"));
     let stopped = servers_after("stop ", &remedy)?;
     cluster.stop_all(&stopped)?;
     let printed = run(cluster, commands(&remedy).next().context("a command")?)?;

@@ -227,7 +227,11 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
                 }
             };
             let value = json!({ "members": answer.members.iter().map(member_json).collect::<Vec<_>>() });
-            context.output.result(&value, || members(&answer.members))
+            let rollback = match answer.members.iter().any(|member| member.lagging) {
+                true => client.status().await.ok().and_then(|status| status.rollback),
+                false => None,
+            };
+            context.output.result(&value, || members(&answer.members, rollback.as_ref()))
         }
     }
 }
@@ -261,7 +265,8 @@ fn disk(member: &v1::Member) -> String {
     }
 }
 
-pub(super) fn members(members: &[v1::Member]) -> String {
+pub(super) fn members(members: &[v1::Member], rollback: Option<&v1::Rollback>) -> String {
+    let is_ahead = |name: &str| rollback.is_some_and(|now| now.ahead.iter().any(|fork| fork.member == name));
     let header = ["MEMBER", "ROLE", "ADDRESS", "APPLIED", "REACHABLE", "DISK", "RAFT ID", "VERSION"];
     let less = ["RAFT ID", "APPLIED", "ADDRESS", "DISK"];
     let row = |member: &v1::Member| {
@@ -278,6 +283,7 @@ pub(super) fn members(members: &[v1::Member]) -> String {
                 None if member.write_stalled_ms > 0 => {
                     format!("{}: disk hangs", admin_json::member_role(member))
                 }
+                None if is_ahead(&member.name) => format!("{}: ahead", admin_json::member_role(member)),
                 None if member.lagging => format!("{}: lags", admin_json::member_role(member)),
                 None => admin_json::member_role(member).to_owned(),
             },

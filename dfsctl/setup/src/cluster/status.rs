@@ -57,7 +57,7 @@ fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String
     format!(
         "{}\n\n{}\n\n{}{}{}{findings}",
         table::fields(head.map(|(name, says)| [name.to_owned(), says])),
-        members(&status.members),
+        members(&status.members, status.rollback.as_ref()),
         node::listed(&status.nodes),
         gateways(&status.gateways),
         inconsistent(status),

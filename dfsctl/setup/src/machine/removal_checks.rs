@@ -18,6 +18,10 @@ pub(super) fn must_keep_quorum(
     status: &v1::ClusterStatusResponse,
     output: Output,
 ) -> Result<(), CliError> {
+    if status.rollback.is_some() {
+        let message = "the metadata went back in time, and any disk may have what was lost".to_owned();
+        return Err(refusal(message, "`dfsctl cluster check` shows the way out"));
+    }
     if plan.with_role(ServerRole::Metadata).next().is_none() {
         return Ok(());
     }

@@ -79,6 +79,13 @@ impl RecoveryService {
         // copy may need the keys of before and after.
         let unix_ms = parts.clock.unix_millis();
         let before = parts.consensus.local_view()?;
+        if parts.consensus.leader_is_well() && self.operations.has_pending_rollback(&before)? {
+            let why = "the metadata went back in time, and a backup of it could replace a newer one";
+            let step = dfs_types::Step::new("check_cluster", &[]);
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, why)
+                .with_reason("rollback_suspected")
+                .with_remedy(": `dfsctl cluster check` shows the way out", [step]));
+        }
         let mut masters = query::master_keys_needed(&before)?;
         let before = query::cluster(&before)?;
         let copy = parts.consensus.copy_state(least, deadline).await?;
