@@ -90,6 +90,7 @@ fn of_row(line: &'static str) -> Option<Explanation> {
     let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
     let [code, kind, meaning, cell] = cells[..] else { return None };
     let code = code.strip_suffix('`')?;
-    let remedy = cell.replace("](../", "](docs/");
+    // A Markdown link becomes its text, and the page in parentheses.
+    let remedy = cell.replace("](../", " (docs/").replace('[', "");
     Some(Explanation { code, meaning, entry: format!("{code} ({kind}): {meaning}.\n\n{remedy}.") })
 }

@@ -63,8 +63,9 @@ fn of_chunks(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     let is_usable = |node: &&v1::NodeInfo| matches!(node.state(), v1::NodeState::Up | v1::NodeState::Suspect);
     let usable = status.nodes.iter().filter(is_usable).count();
     if let short @ 1.. = chunks(&|count| count.wanted as usize > usable) {
-        let message =
-            format!("{short} chunks want more copies than the {usable} chunk servers that are up can hold");
+        let message = format!(
+            "{short} chunks want more copies than there are chunk servers that are up and do not drain ({usable})"
+        );
         let mut remedy = more_nodes(status);
         // With nodes away, fewer copies would delete those of the disks that come back.
         if usable > 0 && usable == status.nodes.len() {
@@ -90,7 +91,13 @@ fn resume(pause: &v1::WorkerPause) -> Step {
 fn more_nodes(status: &v1::ClusterStatusResponse) -> Vec<Step> {
     let down = status.nodes.iter().filter(|node| node.state() == v1::NodeState::Down);
     let start = Remedy::StartServer.on_all(down.map(|node| &node.node_id));
-    vec![if start.targets.is_empty() { Remedy::AddDisk.step() } else { start }]
+    let mut steps = vec![if start.targets.is_empty() { Remedy::AddDisk.step() } else { start }];
+    let draining =
+        status.nodes.iter().filter(|node| node.is_alive && node.state() == v1::NodeState::Draining);
+    steps.extend(
+        draining.map(|node| Remedy::ResumeNode.on(&node.node_id).only_if(crate::Condition::DrainCanWait)),
+    );
+    steps
 }
 
 fn of_obstacle(obstacle: &v1::CodingObstacle) -> Finding {
@@ -137,6 +144,8 @@ mod tests {
         assert_eq!(of_chunks(&status)[0].steps, [Remedy::AddDisk.step(), Remedy::LowerCopies.on("2")]);
         status.nodes[1].set_state(v1::NodeState::Down);
         assert_eq!(of_chunks(&status)[0].steps, [Remedy::StartServer.on("b-disk1")]);
+        status.nodes[1].set_state(v1::NodeState::Draining);
+        assert!(of_chunks(&status)[0].remedy.ends_with("`dfsctl node resume b-disk1`"));
     }
 
     #[test]

@@ -121,6 +121,7 @@ conditions! {
     TrashUnwanted = "trash_unwanted", "no deleted file will be needed again";
     WorkDone = "work_done", "the work on it is done, or it will not come back";
     FewerCopiesSuffice = "fewer_copies_suffice", "fewer copies are enough";
+    DrainCanWait = "drain_can_wait", "a drain can wait";
     OwnServer = "own_server", "it is yours";
     Unwanted = "unwanted", "it is not wanted";
 }

@@ -200,14 +200,14 @@ fn attempt(
         if !fingerprint.is_empty() && !requests::keeps_fingerprints(features::level(tx)?) {
             fingerprint.clear();
         }
-        let mut stored = result.clone();
-        // The row is part of the state's hash, and members of release 0.10 write it without advice.
-        if let Some(error) = &mut stored.error
+        // The row is part of the state's hash, and members of release 0.10 write it without advice. The first
+        // response lacks it too, because a retry must get the same.
+        if let Some(error) = &mut result.error
             && features::level(tx)? < features::RELEASE_0_11
         {
             error.advice = None;
         }
-        let row = v1::RequestRow { position, result: Some(stored), fingerprint };
+        let row = v1::RequestRow { position, result: Some(result.clone()), fingerprint };
         writes.put(Space::State, rows::key_bytes::<Requests>(&key), rows::encode(&row));
         let index = (position, key.0, key.1);
         writes.put(Space::State, rows::key_bytes::<RequestsByPosition>(&index), rows::encode(&()));
@@ -240,8 +240,9 @@ mod tests {
                 kind: Some(put_inline(&id, "a", b"1")),
                 ..Default::default()
             };
-            assert_eq!(world.command(command.clone()).error.unwrap().advice.unwrap().reason, "not_shared");
+            let first = world.command(command.clone()).error.unwrap();
             let stored = world.command(command).error.unwrap();
+            assert_eq!(first, stored);
             assert_eq!(stored.advice.is_some(), level == features::RELEASE_0_11);
             assert_eq!(DfsError::from(stored).advice().steps[0].action, "share_bucket");
         }

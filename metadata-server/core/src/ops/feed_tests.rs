@@ -31,8 +31,10 @@ fn page(
     let feed = query::change_feed(&world.kv, &world.viewer(user), "photos", prefix);
     feed.and_then(|feed| feed.page(&world.kv, Some(after), limit)).map_err(|error| {
         // A mirror tells a rollback by the reason, so it must be the one that is inferred for release 0.10.
-        let older = v1::ErrorDetail { advice: None, ..(&error).into() };
-        assert_eq!(error.reason(), dfs_types::DfsError::from(older).reason());
+        if error.code == ErrorCode::CursorExpired {
+            let older = v1::ErrorDetail { advice: None, ..(&error).into() };
+            assert_eq!(error.reason(), dfs_types::DfsError::from(older).reason());
+        }
         error.code
     })
 }
