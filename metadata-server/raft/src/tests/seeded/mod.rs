@@ -13,7 +13,6 @@ mod plan;
 mod process;
 mod world;
 
-use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -23,7 +22,8 @@ use dfs_types::{Clock as _, SystemClock};
 use plan::{Plan, Step};
 use world::{History, World};
 
-const SUITE_SEEDS: Range<u64> = 0..3;
+/// Short plans: partitions and blank disks; a crash and a fork; hung disks, a purge and crashes.
+const SUITE_SEEDS: [u64; 3] = [18, 34, 47];
 /// Seeds that run at once. They mostly wait for timeouts.
 const JOBS: u64 = 3;
 
@@ -52,14 +52,15 @@ fn seeded_faults_lose_no_acknowledged_write() {
     let variable = |name: &str| std::env::var(name).ok().filter(|text| !text.is_empty());
     let end =
         variable("CONSENSUS_MINUTES").map(|text| Instant::now() + Duration::from_secs(60 * number(&text)));
-    let seeds = Mutex::new(match variable("CONSENSUS_SEEDS") {
+    let seeds: Box<dyn Iterator<Item = u64> + Send> = match variable("CONSENSUS_SEEDS") {
         Some(text) => match text.split_once("..") {
-            Some((first, end)) => number(first)..number(end),
-            None => number(&text)..number(&text) + 1,
+            Some((first, end)) => Box::new(number(first)..number(end)),
+            None => Box::new(std::iter::once(number(&text))),
         },
-        None if end.is_some() => SystemClock::new().unix_millis()..u64::MAX,
-        None => SUITE_SEEDS,
-    });
+        None if end.is_some() => Box::new(SystemClock::new().unix_millis()..),
+        None => Box::new(SUITE_SEEDS.into_iter()),
+    };
+    let seeds = Mutex::new(seeds);
     let next = || seeds.lock().unwrap().next().filter(|_| end.is_none_or(|end| Instant::now() < end));
     let outcomes = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -79,19 +80,30 @@ fn seeded_faults_lose_no_acknowledged_write() {
     assert!(failed.is_empty(), "these seeds failed, and CONSENSUS_SEEDS repeats one: {failed:?}");
 }
 
-/// Two of three disks were put back, and elected a leader. The third member came later, and gave up the only copy of the
-/// newer writes, because its term was lower.
+/// m1 and m2 go back to before the steps `meanwhile`, and take writes until m3 starts.
+fn two_go_back(meanwhile: Vec<Step>) {
+    let (two, all) = (vec!["m1", "m2"], vec!["m1", "m2", "m3"]);
+    let mut steps = vec![Step::Image(two.clone())];
+    steps.extend(meanwhile);
+    steps.extend([Step::Writes(33), Step::Stop(all.clone()), Step::GoBack(two.clone(), 0)]);
+    steps.extend([Step::Start(two), Step::Writes(3), Step::Repair]);
+    assert!(passes("the plan", &Plan { members: all, keeps_newer: true, steps }));
+}
+
+/// m3 gave up the only copy of the newer writes, because its term was lower.
 #[test]
 fn the_member_with_the_newest_writes_comes_last() {
-    let (two, all) = (vec!["m1", "m2"], vec!["m1", "m2", "m3"]);
-    let steps = vec![
-        Step::Image(two.clone()),
-        Step::Writes(33),
-        Step::Stop(all.clone()),
-        Step::GoBack(two.clone(), 0),
-        Step::Start(two),
-        Step::Writes(3),
-        Step::Repair,
-    ];
-    assert!(passes("the plan", &Plan { members: all, keeps_newer: true, steps }));
+    two_go_back(Vec::new());
+}
+
+#[test]
+fn two_go_back_to_before_the_third_was_replaced() {
+    two_go_back(vec![Step::Wipe(vec!["m3"]), Step::Repair]);
+}
+
+#[test]
+#[ignore = "fails: the fence makes the old group give up its later writes unasked (OVERVIEW, Limits)"]
+fn two_go_back_to_before_a_recovery() {
+    let two = vec!["m1", "m2"];
+    two_go_back(vec![Step::Writes(33), Step::GoBack(two, 0), Step::Repair]);
 }

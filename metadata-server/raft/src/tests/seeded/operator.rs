@@ -185,5 +185,6 @@ impl World<'_> {
 
 /// The refusal says that the server has data which the group lacks, and how to give that up.
 fn advises_a_wipe(error: &DfsError) -> bool {
-    error.code == ErrorCode::FailedPrecondition && error.message.contains("empty its data directory")
+    let advice = ["empty its data directory", "move its data directory aside"];
+    error.code == ErrorCode::FailedPrecondition && advice.iter().any(|words| error.message.contains(words))
 }
