@@ -24,7 +24,7 @@ pub fn size(bytes: u64) -> String {
 }
 
 /// `a, b and 12 more`.
-pub(crate) fn names(all: &[&str]) -> String {
+pub fn names(all: &[&str]) -> String {
     let shown = all[..all.len().min(MAX_NAMES)].join(", ");
     match all.len().saturating_sub(MAX_NAMES) {
         0 => shown,
