@@ -58,6 +58,8 @@ pub(super) struct Contents {
     pub(super) applied: Writes,
     /// Also those that only its log has. It cannot tell them from writes that were never committed.
     stored: Writes,
+    /// Its next start sets all of it aside.
+    is_given_up: bool,
 }
 
 impl Contents {
@@ -71,7 +73,7 @@ impl Contents {
                 stored.extend(v1::Entry::decode(data.bytes).unwrap().commands.iter().map(|one| one.unix_ms));
             }
         }
-        Self { applied, stored }
+        Self { applied, stored, is_given_up: member.has_given_up() }
     }
 }
 
@@ -95,7 +97,9 @@ impl Ledger {
     pub(super) fn replace_disks(&mut self, new: Vec<(Name, Contents)>) -> Writes {
         let old = new.into_iter().filter_map(|(name, contents)| self.disks.insert(name, contents));
         let mut gone: Writes = old.flat_map(|contents| contents.stored).collect();
-        gone.retain(|write| self.disks.values().all(|disk| !disk.applied.contains(write)));
+        gone.retain(|write| {
+            self.disks.values().all(|disk| disk.is_given_up || !disk.applied.contains(write))
+        });
         self.destroyed.extend(&gone);
         gone
     }
