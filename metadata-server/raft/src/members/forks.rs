@@ -7,14 +7,18 @@
 //! Only applied entries count. Those were committed, so no crash and no election can make two of them differ.
 
 use dfs_proto::v1;
-use dfs_types::DfsError;
+use dfs_types::{DfsError, ErrorCode};
 use tonic::Status;
 
 use super::rollback_guard::{Acknowledged, Extent, is_covered};
 use crate::network::hello::Greeter;
+use crate::recovery::fork_writes::{has_write_since_recovery, writes_after};
 use crate::storage::lineage::{applied_index, fork_point, is_superseded};
 use crate::storage::state_store::StateStore;
 use crate::types::{AppendRequest, LogId, VoteRequest};
+
+/// Why a fenced member keeps its data. It is stored, so it must not change.
+pub const OUTLIVED_RECOVERY: &str = "took writes after a recovery had left it behind";
 
 /// A member's response to Hello.
 pub struct Greeting {
@@ -49,6 +53,12 @@ impl Greeter {
         let loss = remembered.and_then(|remembered| guard.compare_with(&remembered).err());
         // Release 0.10 does not tell a fence from its memory.
         if let Some(why) = loss.as_ref().filter(|_| hello.fences_caller || hello.lineage.is_none()) {
+            if self.outlived_recovery(&hello, remembered.and_then(|fence| fence.committed)).await {
+                return Err(DfsError::new(
+                    ErrorCode::Unavailable,
+                    format!("{} {OUTLIVED_RECOVERY}", self.name),
+                ));
+            }
             return Err(guard.give_up(why.clone()));
         }
         let is_related = || {
@@ -86,6 +96,26 @@ impl Greeter {
             _ => {}
         }
         Ok(Greeting { hello, is_forked: false })
+    }
+
+    /// An operator who recovers agrees to drop what the others have then, and not what they acknowledge later. With such a write,
+    /// a fenced member stops serving and keeps its data. `start` is the first entry of the recovered group.
+    async fn outlived_recovery(&self, hello: &v1::HelloResponse, start: Option<LogId>) -> bool {
+        let guard = &self.rollback_guard;
+        if guard.evidence.went_back().as_deref() == Some(OUTLIVED_RECOVERY) {
+            return true;
+        }
+        let Some((index, start)) = fork_with(&self.keys.state, hello).zip(start) else { return false };
+        if !has_write_since_recovery(guard, index, start.index).await {
+            return false;
+        }
+        let writes = writes_after(guard, index).await;
+        tracing::error!(
+            ?writes,
+            "this member took writes that the recovered cluster lacks: it keeps its data, and serves no more"
+        );
+        guard.note_went_back(OUTLIVED_RECOVERY.to_owned()).await;
+        true
     }
 
     async fn record_fork(&self, address: &str, hello: &v1::HelloResponse, after_index: u64) {

@@ -268,6 +268,13 @@ impl Membership {
         let state = &self.greeter.keys.state;
         let (own, fence) = (state.founding(), state.fence().unwrap_or_default());
         if fence.raft_ids.contains(&answer.raft_id) {
+            if answer.went_back && fork_with(state, answer).is_some() {
+                let message = format!(
+                    "{name} has writes that the recovered cluster lacks, and its log names them. If you accept their loss, stop \
+                     {name}, move its data directory aside, and start it again"
+                );
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, message));
+            }
             let message = format!(
                 "{name} has the data from before the recovery, and gives that up now: ask again in a few seconds"
             );

@@ -8,6 +8,7 @@ use openraft::{EntryPayload, LogIdOptionExt};
 use prost::Message;
 use tokio::time::Instant;
 
+use super::index_line::line_at;
 use crate::api::HELLO_TIMEOUT;
 use crate::members::rollback_guard::RollbackGuard;
 
@@ -24,6 +25,34 @@ pub async fn writes_after(guard: &RollbackGuard, index: u64) -> v1::ForkWrites {
     let guard = guard.clone();
     let scanned = tokio::task::spawn_blocking(move || scan(&guard, index.saturating_add(1))).await;
     scanned.unwrap_or_else(|_| v1::ForkWrites { incomplete: true, ..Default::default() })
+}
+
+/// Whether the log has, or may have had, a write behind `index` that is later than the recovery which began at the index `start`.
+/// That index tells its time (`index_line.rs`).
+pub async fn has_write_since_recovery(guard: &RollbackGuard, index: u64, start: u64) -> bool {
+    let log = guard.log.clone();
+    let search = move || {
+        let mut next = index.saturating_add(1);
+        // The first command that is left stands for those that were purged.
+        let mut is_after_purge = log.bounds().purged.next_index() > next;
+        let mut is_later = false;
+        loop {
+            let Ok(entries) = log.read_from(next) else { return true };
+            let Some(last) = entries.last() else { return false };
+            next = last.log_id.index + 1;
+            for entry in entries {
+                let EntryPayload::Normal(data) = entry.payload else { continue };
+                for command in v1::Entry::decode(data.bytes).unwrap_or_default().commands {
+                    is_later |= line_at(command.unix_ms).is_some_and(|line| line > start);
+                    if is_later && (is_after_purge || is_write(&command)) {
+                        return true;
+                    }
+                    is_after_purge = false;
+                }
+            }
+        }
+    };
+    tokio::task::spawn_blocking(search).await.unwrap_or(true)
 }
 
 fn scan(guard: &RollbackGuard, mut next: u64) -> v1::ForkWrites {

@@ -17,7 +17,7 @@ use super::fork_writes::writes_after;
 use crate::api::Member;
 use crate::consensus::Consensus;
 use crate::members::elections::is_majority;
-use crate::members::forks::Greeting;
+use crate::members::forks::{Greeting, OUTLIVED_RECOVERY};
 use crate::members::rollback_guard::Extent;
 use crate::network::service::Local;
 
@@ -169,7 +169,10 @@ impl Consensus {
     /// `unavailable` if this member follows no leader because of a rollback.
     pub fn ensure_not_apart(&self) -> Result<(), DfsError> {
         let (local, forked) = (&self.inner.local, self.forked());
-        let what = if local.greeter.rollback_guard.evidence.went_back().is_some() {
+        let went_back = local.greeter.rollback_guard.evidence.went_back();
+        let what = if went_back.as_deref() == Some(OUTLIVED_RECOVERY) {
+            format!("{OUTLIVED_RECOVERY}, which it keeps and names in its log")
+        } else if went_back.is_some() {
             "went back in time, and keeps its data until another member has all of it".to_owned()
         } else if !forked.is_empty() && !self.leader_is_well() {
             format!(
