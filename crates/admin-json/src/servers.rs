@@ -78,6 +78,10 @@ pub struct Member {
     /// The last log entry it is known to have; 0 if not known.
     pub applied_index: u64,
     pub reachable: bool,
+    /// For so long a write has waited for its disk; 0 if none is stalled.
+    pub write_stalled_ms: u64,
+    /// A voter that answers, and whose log is more than a second behind.
+    pub lagging: bool,
     /// Bytes. Null if it did not answer.
     pub disk_free: Option<u64>,
     pub disk_total: Option<u64>,
@@ -177,6 +181,8 @@ impl Member {
             leader: member.leader,
             applied_index: member.applied_index,
             reachable: member.reachable,
+            write_stalled_ms: member.write_stalled_ms,
+            lagging: member.lagging,
             disk_free: member.disk.map(|disk| disk.free),
             disk_total: member.disk.map(|disk| disk.total),
             disk_reserve: member.disk.map(|disk| disk.reserve),
