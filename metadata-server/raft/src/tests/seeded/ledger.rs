@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_proto::v1;
-use dfs_types::{DfsError, Position};
+use dfs_types::{Clock as _, DfsError, Position, SystemClock};
 use metadata_core::kv::{KvRead as _, Space};
 use openraft::{EntryPayload, LogIdOptionExt as _};
 use prost::Message as _;
@@ -28,7 +28,7 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    /// The serial number is the write's row in the state, and its time, by which a fork lists it.
+    /// The serial number is the write's row in the state.
     pub(super) async fn write(&self, member: &Consensus) -> Result<Position, DfsError> {
         let serial = self.last_serial.fetch_add(1, Ordering::Relaxed) + 1;
         let id = Bytes::copy_from_slice(&serial.to_be_bytes());
@@ -39,7 +39,7 @@ impl Clients {
             kind,
             request_id: id.clone(),
             principal_id: id,
-            unix_ms: serial,
+            unix_ms: SystemClock::new().unix_millis(),
             ..Default::default()
         };
         let result = member.propose(command, Instant::now() + Duration::from_secs(2)).await?;
@@ -70,7 +70,8 @@ impl Contents {
         let mut stored = applied.clone();
         for entry in local.log.read_from(next).unwrap() {
             if let EntryPayload::Normal(data) = entry.payload {
-                stored.extend(v1::Entry::decode(data.bytes).unwrap().commands.iter().map(|one| one.unix_ms));
+                let commands = v1::Entry::decode(data.bytes).unwrap().commands;
+                stored.extend(commands.iter().filter_map(|command| serial_of(&command.principal_id)));
             }
         }
         Self { applied, stored, is_given_up: member.has_given_up() }
@@ -80,7 +81,11 @@ impl Contents {
 pub(super) fn applied_writes(member: &Consensus, upto: Position) -> Writes {
     let view = member.inner.local.state.view().unwrap();
     let rows = view.scan(Space::Inline, &[0], &(upto.0 + 1).to_be_bytes(), 1 << 16).unwrap();
-    rows.iter().map(|(_, serial)| u64::from_be_bytes(serial.as_ref().try_into().unwrap())).collect()
+    rows.iter().filter_map(|(_, row)| serial_of(row)).collect()
+}
+
+fn serial_of(id: &[u8]) -> Option<u64> {
+    id.try_into().ok().map(u64::from_be_bytes)
 }
 
 #[derive(Default)]
@@ -104,15 +109,14 @@ impl Ledger {
         gone
     }
 
-    /// The operator keeps one member's side of a fork, and was `told` what that drops of another's. A count covers the writes
-    /// that are not listed only if it is not too low.
+    /// The operator keeps one member's side of a fork, and was `told` what that drops of another's. A count that is too low
+    /// is no consent.
     pub(super) fn agree(&mut self, told: &v1::ForkWrites, dropped: &str, kept: &str) {
         let really =
             &(&self.disks[dropped].stored - &self.disks[kept].applied) & &self.clients.acknowledged();
         if told.incomplete || (&really & &self.disks[dropped].applied).len() as u64 <= told.count {
             self.agreed.extend(really);
         }
-        self.agreed.extend(told.listed.iter().map(|write| write.unix_ms));
     }
 
     pub(super) fn owed(&self) -> Writes {

@@ -101,8 +101,8 @@ fn two_go_back_to_before_the_third_was_replaced() {
     two_go_back(vec![Step::Wipe(vec!["m3"]), Step::Repair]);
 }
 
+/// The fence of the recovered group made them give up the writes that they had taken since.
 #[test]
-#[ignore = "fails: the fence makes the old group give up its later writes unasked (OVERVIEW, Limits)"]
 fn two_go_back_to_before_a_recovery() {
     let two = vec!["m1", "m2"];
     two_go_back(vec![Step::Writes(33), Step::GoBack(two, 0), Step::Repair]);

@@ -50,7 +50,10 @@ impl World<'_> {
 
     fn leader(&self) -> Option<Name> {
         let lead = |name: &Name| *self.group.at(name).leadership().borrow();
-        let leads = |name: &Name| lead(name).leading && self.group.at(name).leader_is_well();
+        let leads = |name: &Name| {
+            let member = self.group.at(name);
+            lead(name).leading && member.leader_is_well() && member.ensure_not_apart().is_ok()
+        };
         self.awake().into_iter().filter(leads).max_by_key(|name| lead(name).term)
     }
 
