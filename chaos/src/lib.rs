@@ -30,6 +30,7 @@ pub mod history;
 pub mod identity_provider;
 mod intruders;
 mod joining;
+mod kept_files;
 pub mod ledger;
 pub mod liar;
 pub mod load;

@@ -1,7 +1,7 @@
 //! What scenarios do with metadata members: choose one, see whether it votes, and bring one back that lost its disk.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
@@ -188,4 +188,22 @@ pub fn put_disks_back(cluster: &Cluster, folder: &Path) -> Result<()> {
         copy_tree(&folder.join(name), &data)?;
     }
     cluster.start_all(&names)
+}
+
+/// Waits until a member has written down twice what it knows about the others. The second time is certainly after this
+/// call.
+pub fn until_remembered(data: &Path) -> Result<()> {
+    let marks = data.join("marks");
+    let changed = || -> Result<SystemTime> { Ok(std::fs::metadata(&marks)?.modified()?) };
+    let mut last = changed().unwrap_or(SystemTime::UNIX_EPOCH);
+    for _ in 0..2 {
+        last = until("the marks of the other members to be written", PATIENCE, || {
+            let now = changed()?;
+            if now == last {
+                bail!("not since {now:?}")
+            }
+            Ok(now)
+        })?;
+    }
+    Ok(())
 }

@@ -4,10 +4,10 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::state_goes_back::{FILES, check_files, on_disks, put, settled};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::coded::PATIENCE;
+use crate::kept_files::{FILES, check_files, on_disks, put, settled};
 use crate::membership::replace_all_members;
 use crate::wait::until;
 

@@ -1,10 +1,7 @@
 //! The whole directory of a metadata member is replaced by an older copy while there is no leader. The member looks healthy,
 //! and no running leader remembers what it had acknowledged.
 
-use std::path::Path;
-use std::time::SystemTime;
-
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 
 use super::{Context, Scenario};
 use crate::census::at_rest;
@@ -13,9 +10,8 @@ use crate::content;
 use crate::disks::copy_tree;
 use crate::ledger::Ledger;
 use crate::membership::start_damaged;
-use crate::membership::{Outcome, PATIENCE, bring_back, ensure_votes, other_member, raft_id};
+use crate::membership::{Outcome, bring_back, ensure_votes, other_member, raft_id, until_remembered};
 use crate::scenario::Tier;
-use crate::wait::until;
 
 pub const ROLLED_BACK_MEMBER: Scenario = Scenario {
     name: "rolled-back-member",
@@ -94,24 +90,6 @@ fn one_round(
     ledger.check().with_context(|| cluster.log_tails(12))?;
     if outcome == Outcome::Blank {
         bring_back(cluster, victim, &old)?;
-    }
-    Ok(())
-}
-
-/// Waits until a member has written down twice what it knows about the others. The second time is certainly after this
-/// call.
-pub(super) fn until_remembered(data: &Path) -> Result<()> {
-    let marks = data.join("marks");
-    let changed = || -> Result<SystemTime> { Ok(std::fs::metadata(&marks)?.modified()?) };
-    let mut last = changed().unwrap_or(SystemTime::UNIX_EPOCH);
-    for _ in 0..2 {
-        last = until("the marks of the other members to be written", PATIENCE, || {
-            let now = changed()?;
-            if now == last {
-                bail!("not since {now:?}")
-            }
-            Ok(now)
-        })?;
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health, timed};
 use crate::coded::PATIENCE;
 use crate::disks::copy_tree;
-use crate::membership::answering_members;
+use crate::membership::{answering_members, until_remembered};
 use crate::wait::until;
 use crate::{census, content};
 
@@ -147,7 +147,7 @@ fn snapshots_are_apart(cluster: &Cluster, seed: u64) -> Result<()> {
     for (name, file) in members.iter().zip(1..) {
         put(cluster, seed, file..file + 1)?;
         census::at_rest(cluster)?;
-        super::rolled_back::until_remembered(&cluster.process(name)?.data_dir)?;
+        until_remembered(&cluster.process(name)?.data_dir)?;
         snapshot(cluster, &names(name))?;
     }
     put(cluster, seed, 4..5)?;

@@ -9,12 +9,13 @@ use serde_json::json;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked, timed};
 use crate::coded::{PATIENCE, at_rest};
+use crate::kept_files::{FILES, MIB, check_files, on_disks, put, settled};
 use crate::membership::{
     answering_members, lose_others, put_disks_back, replace_all_members, snapshot_disks,
 };
 use crate::scenario::Tier;
 use crate::wait::until;
-use crate::{census, content, disks, is_full_size};
+use crate::{census, disks, is_full_size};
 
 pub const STATE_GOES_BACK: Scenario = Scenario {
     name: "state-goes-back",
@@ -34,10 +35,6 @@ pub const ROLLED_BACK_CLUSTER: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
-pub(super) const FILES: usize = 8;
-/// Shorter chunks are not coded.
-const LENGTH: u64 = MIB + 1000;
-const MIB: u64 = 1 << 20;
 const FIRST_NODES: [&str; 3] = ["n1", "n2", "n3"];
 
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -237,43 +234,11 @@ fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
     check_files(cluster, seed, &[])
 }
 
-/// Each file is one chunk.
-pub(super) fn put(cluster: &Cluster, seed: u64, bucket: &str, count: usize) -> Result<()> {
-    let folder = cluster.scratch().join(bucket);
-    std::fs::create_dir(&folder)?;
-    for number in 0..count {
-        let (file, address) = (folder.join(number.to_string()), format!("dfs://{bucket}/{number}"));
-        content::write_file(&file, seed, &address, LENGTH)?;
-        cluster.dfsctl([Path::new("put"), &file, Path::new(&address)])?;
-    }
-    Ok(())
-}
-
-pub(super) fn check_files(cluster: &Cluster, seed: u64, flags: &[&str]) -> Result<()> {
-    (0..FILES).try_for_each(|number| {
-        let address = format!("dfs://kept/{number}");
-        let read = cluster.dfsctl(["cat", address.as_str()].iter().chain(flags))?;
-        content::check_reader(&read[..], seed, &address, LENGTH)
-    })
-}
-
-/// Fails unless the disks have so many replicas or shards, with so many copies each.
-pub(super) fn on_disks(cluster: &Cluster, (pieces, each): (usize, usize), except: &[&str]) -> Result<()> {
-    let copies: Vec<usize> = disks::copies(cluster, except)?.into_values().collect();
-    ensure!(copies == vec![each; pieces], "the disks have {copies:?}, not {pieces} times {each}");
-    Ok(())
-}
-
 /// Fails unless the disks have two or more replicas of each chunk, and no shards.
 fn at_least_two_replicas(cluster: &Cluster) -> Result<()> {
     let copies: Vec<usize> = disks::copies(cluster, &[])?.into_values().collect();
     ensure!(copies.len() == FILES && copies.iter().all(|count| *count >= 2), "the disks have {copies:?}");
     Ok(())
-}
-
-pub(super) fn settled(cluster: &Cluster, expected: (usize, usize), except: &[&str]) -> Result<()> {
-    until("the chunks to be in place", PATIENCE, || on_disks(cluster, expected, except))?;
-    at_rest(cluster).map(drop)
 }
 
 /// Returns the nodes that stay dead.
