@@ -140,13 +140,23 @@ impl State {
         let is_good = |(key, copy): (ChunkKey, &CopyView)| {
             copy.counts() && self.stored(key, copy).is_some_and(StoredCopy::is_intact)
         };
+        // One copy of a shard can save the stripe from the loss of a zone, and another from that of a node or domain.
+        let needs_all_copies = |shard: &ChunkView| {
+            self.profile.zones > 0
+                && !shard.copies.iter().any(|copy| shard.stripe_can_spare(copy.holder.number))
+        };
+        let for_zones: usize = view
+            .shard_views()
+            .filter(needs_all_copies)
+            .map(|shard| shard.copies.len().saturating_sub(1))
+            .sum();
         let flaws = [
             (view.wanted != wanted, "a chunk does not have the policy of its files"),
             (view.present < wanted, "a chunk lacks copies"),
             (code != view.erasure, "a chunk is not converted"),
             (!view.pieces().all(is_good), "a listed copy is absent or damaged, or does not count"),
             (
-                view.pieces().count() > code.map_or(wanted as usize, |code| code.shards()),
+                view.pieces().count() > code.map_or(wanted as usize, |code| code.shards()) + for_zones,
                 "a surplus copy stays",
             ),
         ];
