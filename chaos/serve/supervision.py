@@ -151,6 +151,7 @@ def more_disks_and_new_keys():
     until("the end of the removed member", lambda: "main-disk3-meta" not in servers())
     server.stop()
     server = serve("a", "b", "c")
+    assert [node["address"].split(":")[0] for node in dfsctl_json("node ls")["nodes"]] == ["127.0.0.1"] * 3
     assert "main-disk3-meta" not in servers()
     ledger.verify()
     server.stop()

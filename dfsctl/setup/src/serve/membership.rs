@@ -80,7 +80,7 @@ impl Instance {
         Ok(outcome?)
     }
 
-    /// Returns whether all nodes are up that need no new disk.
+    /// Returns whether all nodes that need no new disk are up, and listed at their present addresses.
     pub async fn follow_nodes(&mut self, client: &Client) -> Result<bool, CliError> {
         let nodes = client.nodes().await?.nodes;
         let is_remote = |node: &v1::NodeInfo| {
@@ -90,7 +90,8 @@ impl Instance {
         self.manifest.has_peers =
             nodes.iter().any(is_remote) || self.manifest.remote_members().next().is_some();
         let mut are_up = true;
-        for (number, _) in self.manifest.disks.clone().into_iter().filter(|(_, record)| !record.removed) {
+        for (number, record) in self.manifest.disks.clone().into_iter().filter(|(_, record)| !record.removed)
+        {
             let name = self.manifest.node_name(number);
             let node = match nodes.iter().find(|node| node.node_id == name && !node.incarnation.is_empty()) {
                 Some(node) => node.clone(),
@@ -102,7 +103,9 @@ impl Instance {
             if node.state() == v1::NodeState::Removed {
                 self.manifest.disks.entry(number).or_default().removed = true;
             } else if let Some(disk) = self.disks.get(&number) {
-                if node.waits_for.is_empty() {
+                if disk.has_chunk_store() && node.address != self.manifest.address(record.port) {
+                    are_up = false;
+                } else if node.waits_for.is_empty() {
                     are_up &= node.is_alive && node.free.is_some();
                 } else if !disk.has_chunk_store() {
                     self.replace_disk(number, name, client).await;

@@ -22,6 +22,8 @@ use crate::{CliError, Context, Exit, text_file};
 
 /// After this time the start says what it waits for, or goes on without a server that it can spare.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The leader takes a node at a new address only after the old one has been silent for a while.
+const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
 
 /// Polls often at first, and less so the longer it takes.
 struct Poll(Instant);
@@ -57,6 +59,7 @@ impl Instance {
             };
         };
         let is_new = self.manifest.phase == Phase::Founding;
+        let mut patience = PATIENCE;
         if is_new {
             self.manifest.phase = Phase::Running;
             self.await_members(&client, true).await?;
@@ -66,6 +69,7 @@ impl Instance {
             self.save()?;
             self.run_servers(ServerRole::Metadata)?;
         } else if self.has_moved() {
+            patience = PATIENCE_AFTER_MOVE;
             self.await_members(&client, false).await?;
         }
         self.run_servers(ServerRole::Chunk)?;
@@ -73,7 +77,7 @@ impl Instance {
         let access_key = self.unless_full(access_key, "the key pair")?.flatten();
 
         let poll = Poll::begin();
-        while !self.follow_nodes(&client).await.unwrap_or(false) && (is_new || !poll.is_late()) {
+        while !self.follow_nodes(&client).await.unwrap_or(false) && (is_new || poll.0.elapsed() < patience) {
             self.must_not_have_ended(ServerRole::Chunk, is_new)?;
             poll.wait().await;
         }
