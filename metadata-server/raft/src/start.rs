@@ -30,6 +30,7 @@ use super::members::older_cluster::OlderCluster;
 use super::members::rebuild::awaits_rebuild;
 use super::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard, gave_up_after_rollback};
 use super::members::rounds;
+use super::members::stale_tail::StaleTail;
 use super::members::stuck::{self, Irreplaceable};
 use super::members::wall_clocks::WallClocks;
 use super::network::client::Network;
@@ -141,6 +142,7 @@ fn greeter(
             progress: state.progress(),
             lost: lost.clone(),
             evidence: Evidence::open(&settings.data_dir, identity.raft_id),
+            stale_tail: StaleTail::default(),
             was_rolled_back: gave_up_after_rollback(&settings.data_dir),
         },
         space: Arc::clone(&settings.space),

@@ -90,7 +90,8 @@ async fn majority_agrees(metrics: &RaftMetrics, greeter: &Greeter) -> bool {
     let mut agree = answering(metrics, greeter, agrees).await;
     agree.push(metrics.id);
     // A log that lacks a committed entry wins only with votes of members that went back in time, and then it would fork.
-    is_majority(metrics, &agree) && applied.into_inner() <= metrics.last_log_index.unwrap_or(0)
+    let last = greeter.rollback_guard.last_that_counts();
+    is_majority(metrics, &agree) && applied.into_inner() <= last.map_or(0, |last| last.index)
 }
 
 /// The other voters that answer Hello, under the raft id they are known by, in a way that counts.

@@ -77,6 +77,9 @@ impl Greeter {
             return Ok(Greeting { hello, is_forked: true });
         }
         guard.forget_forks(|member| member == name).await;
+        if let Some(lineage) = hello.lineage.as_ref().filter(|_| is_related()) {
+            guard.look_for_stale_tail(name, &lineage.spans).await;
+        }
         if let Some(acknowledged) = Acknowledged::from_bytes(&hello.mark) {
             self.others.learn(hello.raft_id, &acknowledged);
         }
@@ -149,7 +152,7 @@ impl Greeter {
 
     pub fn extent(&self) -> Extent {
         let applied = applied_index(self.keys.state.lineage.lock().spans());
-        Extent { last: self.rollback_guard.log.bounds().last, applied, raft_id: self.raft_id }
+        Extent { last: self.rollback_guard.last_that_counts(), applied, raft_id: self.raft_id }
     }
 
     /// Refuses a leader that lacks what this member has applied. Its `lineage` shows that only when it has applied something of
@@ -164,8 +167,10 @@ impl Greeter {
             return Err(Status::failed_precondition("this member needs the whole lineage of the leader"));
         }
         let theirs = lineage.map_or(&[][..], |lineage| &lineage.spans);
-        let is_forked = fork_point(own.spans(), theirs).is_some()
-            || (is_followed && own.is_contradicted_by(request.prev_log_id, &request.entries));
+        let is_contradicted = is_followed && own.is_contradicted_by(request.prev_log_id, &request.entries);
+        let has_stale_tail =
+            self.rollback_guard.stale_tail.is_in_log_of(request.vote.leader_id, is_contradicted);
+        let is_forked = fork_point(own.spans(), theirs).is_some() || (is_followed && has_stale_tail);
         if is_forked && !is_superseded(own.spans(), state.founding().as_ref(), theirs) {
             return Err(Status::failed_precondition(
                 "this member has applied entries that the leader lacks, and keeps them",

@@ -19,5 +19,6 @@ mod progress;
 pub mod rebuild;
 pub mod rollback_guard;
 pub mod rounds;
+pub mod stale_tail;
 pub mod stuck;
 pub mod wall_clocks;

@@ -22,6 +22,7 @@ use dfs_types::{DfsError, ErrorCode};
 use tokio::sync::watch;
 
 use super::evidence::Evidence;
+use super::stale_tail::StaleTail;
 use crate::storage::files;
 use crate::storage::lineage::applied_index;
 use crate::storage::log_store::LogStore;
@@ -144,6 +145,7 @@ pub struct RollbackGuard {
     pub progress: watch::Receiver<Progress>,
     pub lost: watch::Sender<Option<String>>,
     pub evidence: Evidence,
+    pub stale_tail: StaleTail,
     /// See [`gave_up_after_rollback`].
     pub was_rolled_back: bool,
 }

@@ -284,6 +284,8 @@ impl RaftRpc for RaftService {
         if hand_off::ends_lease(ask.handed_by, bounds.vote, bounds.last, &ask.request) {
             ask.request.leadership_transfer_from = ask.handed_by;
         }
+        ask.request.last_log_id =
+            self.local.greeter.rollback_guard.last_of_candidate(ask.request.last_log_id);
         let response = self.local.raft.vote(ask.request).await.map_err(stopped)?;
         Ok(answer(self.local.raft_id, &response))
     }
@@ -426,7 +428,7 @@ impl RaftRpc for RaftService {
             true => node.map_or_else(|| "?".to_owned(), |node| node.address.clone()),
             false => String::new(),
         };
-        let last = local.log.bounds().last;
+        let last = guard.last_that_counts();
         Ok(Response::new(v1::HelloResponse {
             name: local.name.clone(),
             raft_id: local.raft_id,

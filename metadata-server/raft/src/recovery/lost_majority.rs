@@ -106,7 +106,6 @@ fn last_change(log: &LogStore) -> u64 {
 pub async fn survey(local: &Local) -> Survey {
     let metrics = local.raft.metrics().borrow().clone();
     let membership = metrics.membership_config.membership();
-    let own_last = local.log.bounds().last.map(place);
     let mut answering = Vec::new();
     let (guard, applied) = (&local.greeter.rollback_guard, local.greeter.extent().applied);
     let asked = membership.voter_ids().filter_map(|raft_id| {
@@ -119,7 +118,7 @@ pub async fn survey(local: &Local) -> Survey {
                 ..Default::default()
             };
             if raft_id == local.raft_id {
-                (member.last, member.votes) = (own_last, guard.is_clear());
+                member.votes = guard.is_clear();
                 return (raft_id, member);
             }
             for attempt in 0..TRIES {
@@ -145,8 +144,13 @@ pub async fn survey(local: &Local) -> Survey {
             (raft_id, member)
         })
     });
-    let mut members = Vec::new();
-    for (raft_id, member) in join_all(asked).await {
+    let (mut members, asked) = (Vec::new(), join_all(asked).await);
+    // Their responses may have shown a stale tail.
+    let own_last = guard.last_that_counts().map(place);
+    for (raft_id, mut member) in asked {
+        if raft_id == local.raft_id {
+            member.last = own_last;
+        }
         if member.votes {
             answering.push(raft_id);
         }

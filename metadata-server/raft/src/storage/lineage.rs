@@ -14,7 +14,7 @@ use openraft::EntryPayload;
 use prost::Message;
 
 use crate::kv::StateDb;
-use crate::types::{Entry, LogId};
+use crate::types::{Entry, LogId, log_id};
 
 pub(super) const ROW: &[u8] = b"lineage";
 /// Two for each leader; about 4 KiB. An older fork is seen only if it has put terms out of order.
@@ -111,17 +111,26 @@ impl Lineage {
     pub fn is_contradicted_by(&self, prev: Option<LogId>, entries: &[Entry]) -> bool {
         let applied = applied_index(&self.0);
         let entries = &entries[..entries.partition_point(|entry| entry.log_id.index <= applied)];
-        let offered = entries.iter().map(|entry| {
+        let mut offered = entries.iter().map(|entry| {
             let begins_span = self.0.iter().any(|span| span.first == entry.log_id.index);
             span(entry.log_id, if begins_span { digest(entry) } else { UNKNOWN })
         });
-        let prev = prev.filter(|prev| prev.index <= applied).map(|prev| span(prev, UNKNOWN));
-        offered.chain(prev).any(|offered| fork_point(&self.0, &[offered]).is_some())
+        prev.is_some_and(|prev| contradicts(&self.0, prev))
+            || offered.any(|offered| fork_point(&self.0, &[offered]).is_some())
     }
 }
 
 pub fn applied_index(spans: &[LineageSpan]) -> u64 {
     spans.last().map_or(0, |span| span.last)
+}
+
+pub fn last_applied(spans: &[LineageSpan]) -> Option<LogId> {
+    spans.last().map(|span| log_id(span.term, span.leader, span.last))
+}
+
+/// Whether a member with these spans has applied something else in the place of the entry `id`.
+pub fn contradicts(spans: &[LineageSpan], id: LogId) -> bool {
+    id.index <= applied_index(spans) && fork_point(spans, &[span(id, UNKNOWN)]).is_some()
 }
 
 /// Some if each has applied an entry that the other never will: the index of the last one that both can have.
@@ -184,7 +193,7 @@ fn digest(entry: &Entry) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::types::{EntryData, log_id};
+    use crate::types::EntryData;
 
     /// A digit is the first entry of that term, a letter an entry with commands, and a dot a skipped index.
     fn log(text: &str) -> Vec<Entry> {

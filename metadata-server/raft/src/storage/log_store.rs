@@ -55,6 +55,7 @@ struct Log {
     cache: Mutex<Cache>,
     /// Entry bytes appended since the process started.
     appended: AtomicU64,
+    committed_end: AtomicU64,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -79,12 +80,18 @@ impl LogStore {
             bounds: Mutex::new(bounds),
             cache: Mutex::default(),
             appended: AtomicU64::new(0),
+            committed_end: AtomicU64::new(0),
         };
         Ok(Self { log: Arc::new(log) })
     }
 
     pub fn bounds(&self) -> Bounds {
         *lock(&self.log.bounds)
+    }
+
+    /// The index behind the last entry that Raft has called committed since the start.
+    pub fn committed_end(&self) -> u64 {
+        self.log.committed_end.load(Ordering::Acquire)
     }
 
     /// Entries from index `from` on, as many as one AppendEntries would carry; none at the end. Blocks.
@@ -365,6 +372,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// sends no heartbeats either, so the others elect another one.
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let Some(committed) = committed else { return Ok(()) };
+        self.log.committed_end.fetch_max(committed.index + 1, Ordering::AcqRel);
         self.synced_before(committed.index + 1).await?;
         // Even a write without fsync blocks on a frozen file system, and this thread may have to answer Hello.
         if self.log.queue.push_committed(committed) {

@@ -16,6 +16,7 @@ mod pipeline;
 mod recovery;
 mod seeded;
 mod slow_link;
+mod stale_tail;
 mod stalls;
 mod stuck;
 mod toy;
