@@ -31,7 +31,8 @@ pub const ROLLED_BACK_UNNOTICED: Scenario = Scenario {
 
 pub const ROLLED_BACK_ON_PURPOSE: Scenario = Scenario {
     name: "rolled-back-on-purpose",
-    about: "The operator gives up the member with the newer metadata, which takes a flag, and adds it again.",
+    about: "The operator gives up the member with the newer metadata, which takes a flag, and adds it again. The \
+            newer backup stays until the recovery is ended.",
     run: |context| on_cluster(context, newer_member_is_given_up),
     ..Scenario::DEFAULT
 };
@@ -76,11 +77,7 @@ fn advice_is_followed(cluster: &Cluster, seed: u64) -> Result<()> {
     );
     is_refused(cluster, "cluster end-recovery", "went back in time")?;
     is_refused(cluster, "machine remove m3 --dry-run", "went back in time")?;
-    is_refused(
-        cluster,
-        &format!("cluster backup {}", cluster.scratch().join("backup").display()),
-        "went back in time",
-    )?;
+    is_refused(cluster, &backup_command(cluster), "went back in time")?;
     ensure!(run(cluster, "cluster members ls")?.contains("voter: ahead"));
     let stopped = servers_after("stop ", &remedy)?;
     cluster.stop_all(&stopped)?;
@@ -118,7 +115,19 @@ fn dropped_writes_are_named(cluster: &Cluster, seed: u64) -> Result<()> {
 }
 
 fn newer_member_is_given_up(cluster: &Cluster, seed: u64) -> Result<()> {
-    roll_two_back(cluster, seed, 4)?;
+    roll_two_back_after(cluster, || {
+        put(cluster, seed, 1..4)?;
+        run(cluster, &backup_command(cluster)).map(drop)
+    })?;
+    let backup = std::fs::read(cluster.scratch().join("backup/backup.json"))?;
+    // The older state passes the position of that backup.
+    let position = serde_json::from_slice::<Value>(&backup)?["position"].as_u64();
+    for number in 0.. {
+        if cluster.json(["cluster", "status"])?["position"].as_u64() > position {
+            break;
+        }
+        cluster.dfsctl(["bucket", "create", &format!("meanwhile-{number}")])?;
+    }
     // Without its disk at first.
     let (data, unmounted) = (cluster.process("m3")?.data_dir, cluster.scratch().join("unmounted"));
     std::fs::rename(&data, &unmounted)?;
@@ -136,10 +145,14 @@ fn newer_member_is_given_up(cluster: &Cluster, seed: u64) -> Result<()> {
     is_refused(cluster, "cluster members remove m3", "m3 has writes")?;
     is_refused(cluster, "cluster members add m3", "the leader lacks")?;
     let printed = run(cluster, commands(&remedy).last().context("a command")?)?;
-    ensure!(printed.contains("3 writes") && printed.contains("/kept/3"), "{printed}");
+    ensure!(printed.contains("4 writes") && printed.contains("/kept/3"), "{printed}");
     finding(cluster, "recovery_open")?;
     run(cluster, commands(&printed).last().context("a command")?)?;
-    is_whole(cluster, seed, 1)
+    is_whole(cluster, seed, 1)?;
+    is_refused(cluster, &backup_command(cluster), "does not continue it")?;
+    ensure!(std::fs::read(cluster.scratch().join("backup/backup.json"))? == backup, "the backup has changed");
+    run(cluster, "cluster end-recovery")?;
+    run(cluster, &backup_command(cluster)).map(drop)
 }
 
 fn snapshots_are_apart(cluster: &Cluster, seed: u64) -> Result<()> {
@@ -159,12 +172,20 @@ fn snapshots_are_apart(cluster: &Cluster, seed: u64) -> Result<()> {
 
 /// Afterwards only m1 and m2 run, with one file. m3 has `files`.
 fn roll_two_back(cluster: &Cluster, seed: u64, files: usize) -> Result<()> {
+    roll_two_back_after(cluster, || put(cluster, seed, 1..files))
+}
+
+fn roll_two_back_after(cluster: &Cluster, writes: impl FnOnce() -> Result<()>) -> Result<()> {
     let two = names("m1 m2");
     snapshot(cluster, &two)?;
-    put(cluster, seed, 1..files)?;
+    writes()?;
     census::at_rest(cluster)?;
     put_back(cluster, &two)?;
     cluster.start_all(&two)
+}
+
+fn backup_command(cluster: &Cluster) -> String {
+    format!("cluster backup {}", cluster.scratch().join("backup").display())
 }
 
 fn snapshot(cluster: &Cluster, members: &[String]) -> Result<()> {

@@ -94,6 +94,11 @@ impl Consensus {
         names
     }
 
+    /// Which leaders wrote the entries that this member has applied.
+    pub fn lineage(&self) -> v1::Lineage {
+        v1::Lineage { spans: self.inner.local.state.lineage.lock().spans().to_vec(), partial: false }
+    }
+
     /// Says whether there is evidence of a rollback from outside of the group.
     pub fn suspect_rollback(&self, is_raised: bool) {
         self.inner.local.suspicion().is_raised = is_raised;

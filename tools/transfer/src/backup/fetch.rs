@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 
 use dfs_client::{Client, DfsError, ErrorCode, Progress, v1};
+use dfs_types::Position;
 use dfs_types::ids::hex;
 
+use super::continuity::{EntryAuthor, has_lost_entries};
 use super::manifest::{Backup, StateFile};
 use tool_kit::batch::files;
 use tool_kit::{CliError, Exit, Reporter, format};
@@ -40,14 +42,17 @@ pub async fn fetch_state(
     }
     let progress = Progress::new();
     let bar = reporter.follow(&progress, None);
+    let admit = |backup: &Backup, lineage: &[v1::LineageSpan]| match last {
+        Some(last) if !backup.may_replace(last) || has_lost_entries(last, lineage, &status) => {
+            Err(not_continued(target, last))
+        }
+        _ => Ok(()),
+    };
     let mut failed = None;
     for address in addresses {
-        match fetch(client, sink, &address, status.position, have, &progress).await {
+        match fetch(client, sink, &address, status.position, have, &progress, &admit).await {
             Ok((backup, fetched)) => {
                 drop(bar);
-                if let Some(last) = last.as_ref().filter(|last| !backup.may_replace(last)) {
-                    return Err(not_continued(target, last));
-                }
                 return Ok((Backup { topology: super::topology::of_cluster(&status), ..backup }, fetched));
             }
             // Another server may have a better disk, or newer data.
@@ -91,11 +96,12 @@ pub(super) fn not_continued(dir: &str, last: &Backup) -> CliError {
         last.taken
     );
     CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
-        "to bring the backup back: `dfsctl cluster restore {dir}`; to back up this cluster, name another folder"
+        "to bring the backup back: `dfsctl cluster restore {dir}`; to back up this cluster, name another folder, or move that backup aside"
     ))
 }
 
-/// Takes the files that are missing. Returns what the backup consists of, and how many bytes came.
+/// Takes the files that are missing. Returns what the backup consists of, and how many bytes came. `admit` sees
+/// the head before any file is stored.
 async fn fetch(
     client: &Client,
     sink: &mut impl StateSink,
@@ -103,6 +109,7 @@ async fn fetch(
     position: u64,
     have: &[[u8; 32]],
     progress: &Progress,
+    admit: &impl Fn(&Backup, &[v1::LineageSpan]) -> Result<(), CliError>,
 ) -> Result<(Backup, u64), Failed> {
     let known = have.iter().map(|hash| bytes::Bytes::copy_from_slice(hash)).collect();
     let mut parts = client.backup(address, position, known).await?;
@@ -144,6 +151,9 @@ async fn fetch(
                 backup.member = head.member;
                 backup.position = head.position;
                 backup.user_files = head.files;
+                let lineage = head.lineage.unwrap_or_default().spans;
+                backup.author = EntryAuthor::at(Position(head.position).log_index(), &lineage);
+                admit(&backup, &lineage)?;
             }
             Some(v1::backup_part::Part::File(file)) => {
                 let hash = hex(&file.blake3);

@@ -2,6 +2,7 @@
 //! encrypted metadata in an S3 bucket: `run.rs` makes one, `restore.rs` reads one, and `repository.rs` has the layout.
 
 mod chunk_list;
+mod continuity;
 mod drill;
 mod fault;
 mod fetch;

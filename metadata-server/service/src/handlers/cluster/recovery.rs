@@ -106,6 +106,7 @@ impl RecoveryService {
             files: query::counters(&view)?.files,
             founding_id: cluster.shared_realm_id,
             other_master_key_ids: masters,
+            lineage: Some(parts.consensus.lineage()),
         };
         Ok((copy, head))
     }
