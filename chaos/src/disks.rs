@@ -229,3 +229,17 @@ pub fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     }
     Ok(())
 }
+
+/// Moves the data of a node away and leaves an empty mount point. Returns both paths.
+pub fn unmount(cluster: &Cluster, node: &str) -> Result<(PathBuf, PathBuf)> {
+    let mount_point = cluster.process(node)?.data_dir;
+    let disk = mount_point.with_file_name("disk");
+    std::fs::rename(&mount_point, &disk)?;
+    std::fs::create_dir(&mount_point)?;
+    Ok((mount_point, disk))
+}
+
+pub fn mount(mount_point: &Path, disk: &Path) -> Result<()> {
+    std::fs::remove_dir_all(mount_point)?;
+    Ok(std::fs::rename(disk, mount_point)?)
+}

@@ -2,7 +2,7 @@
 //! directory replaced the disk in the cluster. After every node had done so once, no chunk had a copy, and files stayed
 //! unreadable even with all disks mounted again.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health};
 use crate::content;
+use crate::disks::{mount, unmount};
 use crate::scenario::Tier;
 use crate::wait::until;
 
@@ -102,20 +103,6 @@ fn until_waiting(cluster: &Cluster, node: &str) -> Result<()> {
     let identity = cluster.process(node)?.data_dir.join("IDENTITY");
     ensure!(!identity.exists(), "{node} formatted its empty directory");
     Ok(())
-}
-
-/// Moves the data of a node away and leaves an empty mount point. Returns both paths.
-fn unmount(cluster: &Cluster, node: &str) -> Result<(PathBuf, PathBuf)> {
-    let mount_point = cluster.process(node)?.data_dir;
-    let disk = mount_point.with_file_name("disk");
-    std::fs::rename(&mount_point, &disk)?;
-    std::fs::create_dir(&mount_point)?;
-    Ok((mount_point, disk))
-}
-
-fn mount(mount_point: &Path, disk: &Path) -> Result<()> {
-    std::fs::remove_dir_all(mount_point)?;
-    Ok(std::fs::rename(disk, mount_point)?)
 }
 
 fn address(n: u64) -> String {
