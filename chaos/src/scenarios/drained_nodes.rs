@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::coded::PATIENCE;
+use crate::disks::{mount, unmount};
 use crate::kept_files::{FILES, check_files, on_disks, put, settled};
 use crate::membership::replace_all_members;
 use crate::wait::until;
@@ -14,8 +15,20 @@ use crate::wait::until;
 pub const RESTORE_AFTER_DRAINS: Scenario = Scenario {
     name: "restore-after-drains",
     about: "A backup knows two nodes as drained, which have had the only copies since. After its restore they are listed. While \
-            those nodes are stopped, `end-recovery` fails, and nothing advises or allows their removal.",
+            those nodes are stopped, `end-recovery` fails, and nothing advises or allows their removal, and an empty disk \
+            does not take their place.",
     run: restore_after_drains,
+    ..Scenario::DEFAULT
+};
+
+pub const REMOVAL_AFTER_RESTORE: Scenario = Scenario {
+    name: "removal-after-restore",
+    about: "A drained node has copies that a restored state does not list. It was down during the recovery, and is removed \
+            as soon as it is back.",
+    run: |context| {
+        let cluster = Cluster::start(&options().chunk_servers(3))?;
+        removal_after_restore(&cluster, context.seed).with_context(|| cluster.log_tails(12))
+    },
     ..Scenario::DEFAULT
 };
 
@@ -74,6 +87,19 @@ fn restore(cluster: &Cluster, seed: u64, are_stopped: bool) -> Result<()> {
             let refused = cluster.command([noun, "remove", "n1"]).output()?;
             ensure!(refused.status.code() == Some(4), "{refused:?}");
         }
+        let (mount_point, disk) = unmount(cluster, "n1")?;
+        let starting = cluster.begin_start("n1")?;
+        until("n1 to wait for its disk", PATIENCE, || {
+            let shown = cluster.json(["node", "show", "n1"])?;
+            ensure!(
+                shown["waits_for"].as_str().is_some_and(|why| why.contains("chunks cannot be read")),
+                "{shown}"
+            );
+            Ok(())
+        })?;
+        drop(starting);
+        cluster.kill_and_wait("n1")?;
+        mount(&mount_point, &disk)?;
         cluster.start_all(&stopped)?;
         until("the files to come back", PATIENCE, || check_files(cluster, seed, &["--timeout=5"]))?;
     }
@@ -82,6 +108,24 @@ fn restore(cluster: &Cluster, seed: u64, are_stopped: bool) -> Result<()> {
         cluster.dfsctl(["node", "drain", node, "--wait"])?;
         cluster.dfsctl(["node", "remove", node])?;
     }
+    check_files(cluster, seed, &[])
+}
+
+fn removal_after_restore(cluster: &Cluster, seed: u64) -> Result<()> {
+    let (saved, n1) = (cluster.scratch().join("saved"), ["n1".to_owned()]);
+    cluster.dfsctl(["bucket", "create", "kept", "--copies=2"])?;
+    cluster.dfsctl(["node", "drain", "n1", "--wait"])?;
+    put(cluster, seed, "kept", FILES)?;
+    cluster.dfsctl([Path::new("cluster"), Path::new("backup"), &saved])?;
+    cluster.dfsctl(["node", "resume", "n1"])?;
+    cluster.dfsctl(["bucket", "create", "later", "--copies=3"])?;
+    put(cluster, seed, "later", 2)?;
+    cluster.kill_these(&n1)?;
+    replace_all_members(cluster)?;
+    cluster.dfsctl([Path::new("cluster"), Path::new("restore"), &saved])?;
+    cluster.dfsctl(["cluster", "end-recovery"])?;
+    cluster.start_all(&n1)?;
+    cluster.dfsctl(["machine", "remove", "n1"])?;
     check_files(cluster, seed, &[])
 }
 

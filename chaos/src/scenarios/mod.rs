@@ -298,6 +298,7 @@ pub const SCENARIOS: &[Scenario] = &[
     recovery::RESTORE_WITH_REPLACED_KEY,
     state_goes_back::STATE_GOES_BACK,
     drained_nodes::RESTORE_AFTER_DRAINS,
+    drained_nodes::REMOVAL_AFTER_RESTORE,
     drained_nodes::A_THIRD_STAYS_DOWN,
     state_goes_back::ROLLED_BACK_CLUSTER,
     content_backup::TOTAL_LOSS,

@@ -1,6 +1,7 @@
 //! Takes servers out of the cluster before `replicas` falls, or refuses. No volume claim is deleted.
 
 use dfs_client::{Client, Policy, v1};
+use dfsctl_setup::node::pending_inventory;
 
 use super::api::{apps_path, number};
 use super::claims::Claim;
@@ -198,18 +199,20 @@ async fn drain(
     }
     let mut least = u64::MAX;
     loop {
-        let awaited = match client.nodes().await {
-            Ok(list) => {
-                let leaving = list.nodes.iter().filter(|node| nodes.contains(&node.node_id));
+        let awaited = match client.status().await {
+            Ok(now) => {
+                let leaving = now.nodes.iter().filter(|node| nodes.contains(&node.node_id));
                 let left: u64 = leaving.map(|node| node.chunks).sum();
-                if left == 0 {
-                    return Ok(());
-                }
                 if left < least {
                     least = left;
                     job.made_progress();
                 }
-                format!("{left} chunks to leave {names}")
+                if left > 0 {
+                    format!("{left} chunks to leave {names}")
+                } else {
+                    let Some(inventories) = pending_inventory::awaited(&now, nodes) else { return Ok(()) };
+                    inventories
+                }
             }
             Err(error) => format!("the cluster: {}", error.message),
         };

@@ -85,12 +85,14 @@ async fn until_counted(
     context: &Context,
 ) -> Result<Option<(v1::OpenRecovery, Vec<String>)>, CliError> {
     context.set_interrupt_message("interrupted; the recovery stays open");
-    let (mut position, mut told) = (None, Vec::new());
+    let (mut position, mut told, mut told_of_rollback) = (None, Vec::new(), false);
     loop {
         let status = client.status().await?;
         if let Some(rollback) = &status.rollback {
             if rollback.ahead.is_empty() && rollback.silent.is_empty() {
-                // The recovery that counts opens in a moment.
+                if !std::mem::replace(&mut told_of_rollback, true) {
+                    context.output.note("the metadata went back in time: waiting for its recovery to open");
+                }
                 tokio::time::sleep(LOOK).await;
                 continue;
             }

@@ -1,5 +1,7 @@
 //! `dfsctl machine remove`: drains and removes the nodes, removes the member, and revokes the certificates.
 
+use std::time::Duration;
+
 use cluster_health::machines::{Server, machines};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
@@ -10,9 +12,10 @@ use super::removal_checks::{must_keep_chunks, must_keep_quorum};
 use super::removal_plan::{RemovalPlan, is_of, server_of, shared_gateways, why_expected_back};
 use super::select;
 use crate::cluster::backup::ending;
-use crate::node::drain;
+use crate::node::{drain, pending_inventory};
 use crate::{CliError, Context, Output, format};
 
+const INVENTORY_POLL: Duration = Duration::from_secs(2);
 const EXAMPLES: &str = "\
 Examples:
   dfsctl machine remove b
@@ -225,14 +228,38 @@ async fn remove_nodes(nodes: &[String], client: &Client, output: Output) -> Resu
     for node in nodes {
         draining.push(client.drain_node(node).await?);
     }
-    for begun in draining {
-        output.note(format!("draining {} ({} chunks)", begun.node_id, begun.chunks));
-        drain::follow(client, begun, output).await?;
+    // An inventory may list further copies on a node that was empty.
+    while !draining.is_empty() {
+        for begun in draining {
+            output.note(format!("draining {} ({} chunks)", begun.node_id, begun.chunks));
+            drain::follow(client, begun, output).await?;
+        }
+        draining = until_inventories_end(nodes, client, output).await?;
+        draining.retain(|node| node.chunks > 0 && nodes.contains(&node.node_id));
     }
     for node in nodes {
         client.remove_node(node).await?;
     }
     Ok(())
+}
+
+/// Returns all nodes of the cluster.
+async fn until_inventories_end(
+    nodes: &[String],
+    client: &Client,
+    output: Output,
+) -> Result<Vec<v1::NodeInfo>, CliError> {
+    let mut told = String::new();
+    loop {
+        let status = client.status().await?;
+        let Some(awaited) = pending_inventory::awaited(&status, nodes) else { return Ok(status.nodes) };
+        if awaited != told {
+            output
+                .note(format!("waiting for {awaited}; `dfsctl cluster workers` shows if one of them fails"));
+            told = awaited;
+        }
+        tokio::time::sleep(INVENTORY_POLL).await;
+    }
 }
 
 fn to_revoke<'c>(

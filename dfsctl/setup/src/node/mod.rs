@@ -1,6 +1,7 @@
 //! `dfsctl node`.
 
 pub mod drain;
+pub mod pending_inventory;
 pub mod redundancy;
 
 use clap::Subcommand;
