@@ -36,7 +36,13 @@ impl State {
         let (lifetime_ms, away_ms) =
             (self.random.within(10_000..=90_000), self.random.within(1_000..=60_000));
         let what = format!("begins a maintenance of {node_ids:?} for {lifetime_ms} ms");
-        if self.operate(&what, Kind::SetMaintenance(v1::SetMaintenance { node_ids, lifetime_ms })).is_ok() {
+        if self
+            .operate(
+                &what,
+                Kind::SetMaintenance(v1::SetMaintenance { node_ids, lifetime_ms, ..Default::default() }),
+            )
+            .is_ok()
+        {
             self.reach(Branch::Maintenance);
             machine.into_iter().for_each(|index| self.afflict(index, Trouble::Down, away_ms));
         }

@@ -24,7 +24,8 @@ pub const OK_TO_STOP: Scenario = Scenario {
 
 pub const MAINTENANCE: Scenario = Scenario {
     name: "maintenance",
-    about: "One of three nodes is off for a maintenance. Puts to 2+1 go on, and the check passes until the maintenance ends.",
+    about: "One of three nodes is off for a maintenance. Puts to 2+1 go on, and the check passes until the maintenance ends. \
+            While a metadata server is in maintenance, no other may stop.",
     run: maintenance,
     ..Scenario::DEFAULT
 };
@@ -104,8 +105,9 @@ fn ok_to_stop(context: &Context) -> Result<()> {
 }
 
 fn maintenance(context: &Context) -> Result<()> {
-    let options = options(3).metadata(1).set("DFS_NODE_SUSPECT_MS", 3000).set("DFS_NODE_DOWN_MS", 5000);
+    let options = options(3).metadata(3).set("DFS_NODE_SUSPECT_MS", 3000).set("DFS_NODE_DOWN_MS", 5000);
     let cluster = &Cluster::start(&options)?;
+    maintenance_of_a_member(cluster)?;
     cluster.dfsctl(["bucket", "create", "coded", "--erasure=2+1"])?;
     cluster.dfsctl(["bucket", "create", "copies"])?;
     until_may_stop(cluster, "n3")?;
@@ -119,6 +121,18 @@ fn maintenance(context: &Context) -> Result<()> {
     ["node_down", "too_few_nodes", "coding_blocked"]
         .iter()
         .try_for_each(|code| until_found(cluster, "problems", code))
+}
+
+fn maintenance_of_a_member(cluster: &Cluster) -> Result<()> {
+    until_may_stop(cluster, "m1")?;
+    cluster.dfsctl(["machine", "maintenance", "m1", "--for=1h"])?;
+    must_not_stop(cluster, "m2", "stop_loses_quorum")?;
+    cluster.kill_and_wait("m1")?;
+    until_found(cluster, "warnings", "member_down")?;
+    cluster.dfsctl(["machine", "maintenance", "m1", "--end"])?;
+    until_found(cluster, "problems", "member_down")?;
+    cluster.start_all(&["m1".to_owned()])?;
+    until_may_stop(cluster, "m2")
 }
 
 fn frozen_disks(context: &Context) -> Result<()> {

@@ -91,6 +91,24 @@ impl Client {
             name: machine.to_owned(),
             node_ids: node_ids.to_vec(),
             lifetime_ms,
+            ..Default::default()
+        };
+        self.change(build).await
+    }
+
+    /// Admin: the same for metadata servers and gateways that go away without a chunk server. It needs feature level 11.
+    pub async fn set_server_maintenance(
+        &self,
+        machine: &str,
+        servers: &[String],
+        lifetime_ms: u64,
+    ) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetMaintenanceRequest {
+            mutation: Some(mutation),
+            name: machine.to_owned(),
+            servers: servers.to_vec(),
+            lifetime_ms,
+            ..Default::default()
         };
         self.change(build).await
     }

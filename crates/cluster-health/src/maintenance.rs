@@ -3,10 +3,10 @@
 
 use dfs_proto::v1;
 
-use crate::machines::machines;
+use crate::machines::{Machine, machines};
 use crate::{Condition, Finding, Remedy, Severity, Step, cluster, ok_to_stop, servers, text};
 
-/// The state marks only chunk servers. If all of a machine are marked, its other servers are meant too.
+/// If all chunk servers of a machine are marked, its other servers are meant too.
 pub(crate) struct Maintenance {
     /// Of the machine, or of a single chunk server.
     pub name: String,
@@ -21,7 +21,18 @@ impl Maintenance {
 }
 
 pub(crate) fn maintenances(status: &v1::ClusterStatusResponse) -> Vec<Maintenance> {
-    let mut found = Vec::new();
+    let is_known = |name: &String| {
+        status.members.iter().any(|one| one.name == *name)
+            || status.gateways.iter().any(|one| one.name == *name)
+    };
+    let recorded = status.maintenances.iter().filter(|one| one.servers.iter().any(is_known));
+    let mut found: Vec<Maintenance> = recorded
+        .map(|one| Maintenance {
+            name: one.name.clone(),
+            servers: one.servers.clone(),
+            until_unix_ms: one.until.unwrap_or_default().unix_ms,
+        })
+        .collect();
     // Every status comes here, and grouping thousands of nodes takes long.
     if status.nodes.iter().all(|node| node.maintenance_until_unix_ms == 0) {
         return found;
@@ -44,12 +55,33 @@ pub(crate) fn maintenances(status: &v1::ClusterStatusResponse) -> Vec<Maintenanc
     found
 }
 
+/// When the last maintenance ends that has any server of `machine`, whose chunk servers are `nodes`.
+pub fn end_of(machine: &Machine, nodes: &[&v1::NodeInfo], status: &v1::ClusterStatusResponse) -> Option<u64> {
+    let of_nodes = nodes.iter().map(|node| node.maintenance_until_unix_ms);
+    let of_others = recorded_for(machine, status).filter_map(|one| Some(one.until?.unix_ms));
+    of_nodes.chain(of_others).max().filter(|end| *end > 0)
+}
+
+/// The maintenances of its metadata servers and gateways alone.
+pub fn recorded_for<'s>(
+    machine: &'s Machine,
+    status: &'s v1::ClusterStatusResponse,
+) -> impl Iterator<Item = &'s v1::ServerMaintenance> {
+    status.maintenances.iter().filter(|one| {
+        one.name == machine.name || machine.servers.iter().any(|server| server.name == one.name)
+    })
+}
+
 pub fn findings(status: &v1::ClusterStatusResponse, now_ms: u64) -> Vec<Finding> {
     let shown = |one: &Maintenance| {
         let (name, end) = (&one.name, text::time(one.until_unix_ms));
+        let has_node = status.nodes.iter().any(|node| one.servers.contains(&node.node_id));
         Finding::warning(
             "maintenance",
-            format!("{name} is in maintenance until {end}, so repair waits for it"),
+            format!(
+                "{name} is in maintenance until {end}{}",
+                if has_node { ", so repair waits for it" } else { "" }
+            ),
             [one.ending()],
         )
     };
@@ -139,6 +171,24 @@ mod tests {
         status.gateways[0].set_state(v1::GatewayState::Down);
         status.lacking[0].wanted = 4;
         assert_eq!(problems(&status), ["gateway_down", "too_few_nodes"]);
+    }
+
+    #[test]
+    fn a_machine_without_chunk_servers_is_not_relied_on_during_its_maintenance() {
+        let mut status = joined(&["a", "b", "c", "d"]);
+        status.members.remove(0);
+        status.nodes.pop();
+        let may_stop = |status: &v1::ClusterStatusResponse| ok_to_stop(status, &["b-meta".into()]).is_empty();
+        assert!(may_stop(&status));
+        let (servers, until) = (vec!["d-meta".into()], Some(v1::Moment { cluster_ms: 9, unix_ms: 5000 }));
+        status.maintenances = vec![v1::ServerMaintenance { name: "d".into(), servers, until }];
+        assert!(!may_stop(&status));
+        assert!(findings(&status, 1)[0].remedy.contains("maintenance d --end"));
+        status.members[2].reachable = false;
+        let found = evaluate(&status, &HealthFacts::default(), Audience::Admin, 1).findings;
+        assert!(found.iter().any(|one| one.code == "member_down" && one.warning), "{found:?}");
+        status.members.pop();
+        assert!(findings(&status, 1).is_empty(), "it was removed, so no command could end this");
     }
 
     #[test]

@@ -14,8 +14,6 @@ import { gatewayRow, memberRow, nodeRow, serverTable, unknownRows } from "./serv
 import { useReading, VIEW_POLL_MS } from "./status.js";
 import { Workers } from "./workers.js";
 
-const MAINTENANCE_LEVEL = 10;
-
 async function loadMachines() {
   const [{ machines }, { nodes }] = await Promise.all([call("ListMachines", {}), call("ListNodes", {})]);
   return { machines, nodes: new Map(nodes.map((node) => [node.nodeId, node])) };
@@ -40,7 +38,7 @@ function machineCard(machine, nodes, status) {
   const controls = [
     serversDown.length > 0 && badge(`${plural(serversDown.length, "server")} down`, "bad"),
     until !== "0" && badge(`In maintenance until ${date(until)}`, "warn"),
-    disks.length > 0 && status.featureLevel >= MAINTENANCE_LEVEL && maintenanceButton(machine),
+    maintenanceButton(machine, status.featureLevel),
   ];
   return html`
     <section class="card machine" aria-label=${shown(name)}>

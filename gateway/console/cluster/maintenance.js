@@ -10,6 +10,8 @@ import { button, notice, whenLoaded } from "../ui/widgets.js";
 import { confirmChange } from "./confirm.js";
 import { findingList } from "./findings.js";
 
+const MAINTENANCE_LEVEL = 10;
+const SERVER_MAINTENANCE_LEVEL = 11;
 const HOUR_MS = 3_600_000;
 /** @type {[number, string][]} */
 const LIFETIMES = [
@@ -22,8 +24,14 @@ const LIFETIMES = [
 /** @param {string} stopping */
 const checkStop = (stopping) => call("ListMachines", { stopping });
 
+/** @param {dfs.MachineInfo} machine */
+const otherServers = ({ members, gateways }) => [...members, ...gateways];
+
 /** @param {{machine: dfs.MachineInfo}} props */
-function BeginMaintenance({ machine: { name, nodeIds } }) {
+function BeginMaintenance({ machine }) {
+  const { name, nodeIds } = machine;
+  // The marks of chunk servers stand for their whole machine.
+  const servers = nodeIds.length > 0 ? [] : otherServers(machine);
   return whenLoaded(
     useLoad(() => checkStop(name), [name]),
     ({ machines, stopObstacles: obstacles }) => {
@@ -38,7 +46,7 @@ function BeginMaintenance({ machine: { name, nodeIds } }) {
           throw new Error(
             "the cluster has changed, so the maintenance was not begun: read the new result of the check",
           );
-        await call("SetMaintenance", { name, nodeIds, lifetimeMs });
+        await call("SetMaintenance", { name, nodeIds, servers, lifetimeMs });
         closeDialog();
         toast(`${name} is in maintenance`);
       };
@@ -56,9 +64,11 @@ function BeginMaintenance({ machine: { name, nodeIds } }) {
   );
 }
 
-/** @param {dfs.MachineInfo} machine */
-export function maintenanceButton(machine) {
+/** @param {dfs.MachineInfo} machine @param {number} featureLevel */
+export function maintenanceButton(machine, featureLevel) {
   const { name, nodeIds } = machine;
+  if (featureLevel < (nodeIds.length > 0 ? MAINTENANCE_LEVEL : SERVER_MAINTENANCE_LEVEL)) return false;
+  const servers = featureLevel >= SERVER_MAINTENANCE_LEVEL ? otherServers(machine) : [];
   if (machine.maintenanceUntilUnixMs === "0")
     return button("Maintenance", () => openDialog(`Maintenance of ${shown(name)}`, h(BeginMaintenance, { machine })), {
       icon: "wrench",
@@ -69,7 +79,7 @@ export function maintenanceButton(machine) {
       action: "End maintenance",
       effect: "Repair no longer waits for this machine. The chunks of its servers that are down are copied to others.",
       done: "Maintenance ended",
-      run: () => call("SetMaintenance", { name, nodeIds, lifetimeMs: "0" }),
+      run: () => call("SetMaintenance", { name, nodeIds, servers, lifetimeMs: "0" }),
     });
   return button("End maintenance", end, { icon: "wrench" });
 }

@@ -24,7 +24,13 @@ async fn five_nodes() -> TestServer {
 
 async fn maintain(server: &TestServer, nodes: &[&str], lifetime_ms: u64) {
     let node_ids = nodes.iter().map(ToString::to_string).collect();
-    let request = v1::SetMaintenanceRequest { mutation: mutation(), name: "a".into(), node_ids, lifetime_ms };
+    let request = v1::SetMaintenanceRequest {
+        mutation: mutation(),
+        name: "a".into(),
+        node_ids,
+        lifetime_ms,
+        ..Default::default()
+    };
     server.admin().set_maintenance(request).await.unwrap();
 }
 

@@ -61,8 +61,7 @@ impl ListedMachine {
             .iter()
             .map(|node| if node.device.is_empty() { &node.node_id } else { &node.device })
             .collect();
-        let maintenance =
-            nodes.iter().map(|node| node.maintenance_until_unix_ms).max().filter(|end| *end > 0);
+        let maintenance = cluster_health::maintenance::end_of(machine, &nodes, status);
         let servers_down: Vec<String> =
             machine.servers.iter().filter(|server| !server.is_up).map(|server| server.name.clone()).collect();
         let state = if maintenance.is_some() {

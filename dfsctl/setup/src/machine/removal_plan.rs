@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_health::machines::{Machine, Server, machine_of, machines};
+use cluster_health::maintenance::recorded_for;
 use dfs_client::v1::{self, NodeState, ServerRole};
 
 use super::select;
@@ -133,7 +134,12 @@ impl RemovalPlan {
         let mut plan = Self::default();
         for machine in machines(status) {
             let nodes = machine.nodes(status);
-            if machine.is_down() && is_missed(&machine) && nodes.iter().all(|node| is_absent(node)) {
+            let is_planned = recorded_for(&machine, status).next().is_some();
+            if machine.is_down()
+                && is_missed(&machine)
+                && !is_planned
+                && nodes.iter().all(|node| is_absent(node))
+            {
                 plan.add(&machine.servers);
                 plan.machines.push(machine);
             } else {

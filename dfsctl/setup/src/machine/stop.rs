@@ -1,7 +1,8 @@
 //! `dfsctl machine ok-to-stop` and `dfsctl machine maintenance`: before a machine goes away for a while.
 
 use cluster_health::Finding;
-use cluster_health::machines::{Machine, machines};
+use cluster_health::machines::{Machine, Server, machines};
+use cluster_health::maintenance::{end_of, recorded_for};
 use dfs_client::v1::ServerRole;
 use dfsctl_kit::expiry::Expiry;
 use serde_json::json;
@@ -11,6 +12,7 @@ use crate::{CliError, Context, Exit, format};
 
 /// Members below it do not know the command.
 const MAINTENANCE_LEVEL: u32 = 10;
+const SERVER_MAINTENANCE_LEVEL: u32 = 11;
 
 /// Say whether the cluster goes on serving without these machines. The exit code is 1 if it does not
 #[derive(clap::Args)]
@@ -32,7 +34,7 @@ pub(super) struct OkToStopArgs {
     after_help = "Examples:\n  dfsctl machine maintenance b --for 2h\n  dfsctl machine maintenance b --end"
 )]
 pub(super) struct MaintenanceArgs {
-    /// A machine, a host or a chunk server
+    /// A machine, a host or a server
     name: String,
     /// How long, from now; at most 24h
     #[arg(long = "for", value_name = "TIME", value_parser = parse_lifetime, required_unless_present = "end")]
@@ -108,24 +110,38 @@ pub(super) async fn maintenance(args: MaintenanceArgs, context: &Context) -> Res
             .warning(format!("it is not ok to stop {name}: {}", format::printable(&finding.message)));
     }
     let nodes: Vec<String> = machine.with_role(ServerRole::Chunk).map(|server| server.name.clone()).collect();
-    if nodes.is_empty() && !args.end {
+    let lifetime_ms = args.lifetime.unwrap_or(0);
+    if !nodes.is_empty() {
+        client.set_maintenance(&machine.name, &nodes, lifetime_ms).await?;
+    }
+    // The marks of all chunk servers of a machine stand for its other servers too.
+    let is_marked = |whole: &Machine| {
+        let own = whole.nodes(&status);
+        !own.is_empty() && own.iter().all(|node| nodes.contains(&node.node_id))
+    };
+    let marked: Vec<Server> =
+        machines(&status).into_iter().filter(is_marked).flat_map(|one| one.servers).collect();
+    let others = machine.servers.iter().filter(|server| server.role != ServerRole::Chunk);
+    let others: Vec<String> = others
+        .filter(|server| args.end || !marked.contains(server))
+        .map(|server| server.name.clone())
+        .collect();
+    let needs_record = !others.is_empty() && (!args.end || recorded_for(&machine, &status).next().is_some());
+    if needs_record && status.feature_level >= SERVER_MAINTENANCE_LEVEL {
+        client.set_server_maintenance(&machine.name, &others, lifetime_ms).await?;
+    } else if needs_record {
         context.output.warning(format!(
-            "no maintenance is recorded for a machine without chunk servers: `ok-to-stop` relies on {name} until it is \
-             stopped, and `cluster check` then reports it as down"
+            "below feature level {SERVER_MAINTENANCE_LEVEL} no maintenance is recorded for {}: `ok-to-stop` relies on \
+             servers that run, and `cluster check` reports them as down when they are stopped", others.join(", ")
         ));
     }
-    let mut until = None;
-    if let Some(first) = nodes.first() {
-        client.set_maintenance(&machine.name, &nodes, args.lifetime.unwrap_or(0)).await?;
-        until = Some(client.node(first).await?.maintenance_until_unix_ms)
-            .filter(|end| *end > 0)
-            .map(format::time);
-    }
+    let status = client.status().await?;
+    let until = end_of(&machine, &machine.nodes(&status), &status).map(format::time);
     context.output.result(&json!({ "machine": machine.name, "nodes": nodes, "until": until }), || match &until {
         Some(end) => format!(
             "{name} is in maintenance until {end}. When it is back:\n\n  dfsctl machine maintenance {name} --end"
         ),
-        None if nodes.is_empty() => format!("{name} has no chunk server, so there is no repair to hold"),
+        None if nodes.is_empty() && !args.end => format!("{name} has no chunk server, so there is no repair to hold"),
         None => format!("{name} is not in maintenance"),
     })
 }

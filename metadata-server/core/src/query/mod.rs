@@ -116,9 +116,10 @@ pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
     to_erase,
 };
+pub(crate) use nodes::is_before;
 pub use nodes::{
     NodeView, device_to_store, is_in_maintenance, node, node_by_incarnation, node_rows, nodes,
-    nodes_in_cluster, nodes_to_recheck, redundancy, zone_to_store,
+    nodes_in_cluster, nodes_to_recheck, redundancy, server_maintenances, zone_to_store,
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,

@@ -43,7 +43,17 @@ pub fn node(kv: &dyn KvRead, node_id: &str) -> Result<Option<NodeView>, DfsError
 
 /// Whether an operator has announced that this node may be away now.
 pub fn is_in_maintenance(node: &v1::NodeRow, now: v1::Moment) -> bool {
-    node.maintenance_until.is_some_and(|end| now.cluster_ms < end.cluster_ms && now.unix_ms < end.unix_ms)
+    is_before(now, node.maintenance_until)
+}
+
+/// Those of metadata servers and gateways that have not ended.
+pub fn server_maintenances(cluster: &v1::ClusterRow, now: v1::Moment) -> Vec<v1::ServerMaintenance> {
+    cluster.maintenances.iter().filter(|one| is_before(now, one.until)).cloned().collect()
+}
+
+/// By both clocks.
+pub(crate) fn is_before(now: v1::Moment, end: Option<v1::Moment>) -> bool {
+    end.is_some_and(|end| now.cluster_ms < end.cluster_ms && now.unix_ms < end.unix_ms)
 }
 
 /// What the state would store of the zone that a node names: nothing below feature level 9.

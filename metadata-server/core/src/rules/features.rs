@@ -49,6 +49,9 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
         return Err(Fault::TooNew { level: row.feature_level });
     }
     permitted(introduced(kind), row.feature_level)?;
+    if matches!(kind, Kind::SetMaintenance(c) if !c.servers.is_empty()) {
+        permitted(RELEASE_0_11, row.feature_level)?;
+    }
     if let Kind::PutPrincipal(v1::PutPrincipal { name, .. }) | Kind::PutGroup(v1::PutGroup { name, .. }) =
         kind
     {

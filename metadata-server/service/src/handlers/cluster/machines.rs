@@ -28,12 +28,16 @@ impl Session {
                 .collect();
         }
         let nodes = status.nodes.iter().map(|node| (node.node_id.as_str(), node)).collect();
-        let machines = all.iter().map(|machine| machine_info(machine, &nodes)).collect();
+        let machines = all.iter().map(|machine| machine_info(machine, &nodes, &status)).collect();
         Ok(v1::ListMachinesResponse { machines, stop_obstacles, position: status.position })
     }
 }
 
-fn machine_info(machine: &Machine, all_nodes: &BTreeMap<&str, &v1::NodeInfo>) -> v1::MachineInfo {
+fn machine_info(
+    machine: &Machine,
+    all_nodes: &BTreeMap<&str, &v1::NodeInfo>,
+    status: &v1::ClusterStatusResponse,
+) -> v1::MachineInfo {
     let names = |role| machine.with_role(role).map(|server| server.name.clone()).collect::<Vec<_>>();
     let node_ids = names(ServerRole::Chunk);
     let nodes: Vec<&v1::NodeInfo> =
@@ -48,7 +52,7 @@ fn machine_info(machine: &Machine, all_nodes: &BTreeMap<&str, &v1::NodeInfo>) ->
         capacity: distinct.iter().map(|node| node.capacity).fold(0, u64::saturating_add),
         used: nodes.iter().map(|node| node.used).fold(0, u64::saturating_add),
         free: distinct.iter().filter_map(|node| node.free).fold(0, u64::saturating_add),
-        maintenance_until_unix_ms: nodes.iter().map(|node| node.maintenance_until_unix_ms).max().unwrap_or(0),
+        maintenance_until_unix_ms: cluster_health::maintenance::end_of(machine, &nodes, status).unwrap_or(0),
         node_ids,
     }
 }

@@ -152,6 +152,7 @@ impl Operations {
         let deficits = query::deficit_totals(kv, MAX_DEFICITS_LOOKED_AT)?;
         let status = v1::ClusterStatusResponse {
             copies_rising_to: query::copies_rising_to(&cluster),
+            maintenances: query::server_maintenances(&cluster, now),
             cluster_id: cluster.cluster_id,
             feature_level: cluster.feature_level,
             highest_min_ack: Some(query::highest_min_ack(kv, nodes.len())?),

@@ -96,6 +96,7 @@ impl Session {
             inconsistencies.rows.clear();
         }
         let status = v1::ClusterStatusResponse {
+            maintenances: query::server_maintenances(&cluster, self.operations.moment(&view)?),
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
             term: raft.term,

@@ -11,8 +11,9 @@ impl Session {
         &self,
         request: v1::SetMaintenanceRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
-        let v1::SetMaintenanceRequest { mutation, node_ids, lifetime_ms, .. } = request;
-        let kind = Kind::SetMaintenance(v1::SetMaintenance { node_ids, lifetime_ms });
+        let v1::SetMaintenanceRequest { mutation, name, node_ids, lifetime_ms, servers } = request;
+        let name = if servers.is_empty() { String::new() } else { name };
+        let kind = Kind::SetMaintenance(v1::SetMaintenance { node_ids, lifetime_ms, name, servers });
         let position = self.propose(&mutation, kind).await?.position;
         // No refusal: the machine may have to go anyway, and it is no safer without a maintenance.
         if lifetime_ms > 0
