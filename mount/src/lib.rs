@@ -32,5 +32,5 @@ pub use error::MountError;
 pub use export::{ExportedFile, export_spool};
 pub use mount::{FILESYSTEM_TYPE, Mount, MountTarget};
 pub use options::MountOptions;
-pub use spool::{PendingFile, is_spool, pending_in};
+pub use spool::{PendingFile, discard_spool, is_spool, pending_in};
 pub use telemetry::describe_metrics;

@@ -176,7 +176,11 @@ fn connect(
         if options.read_only { MountOption::RO } else { MountOption::RW },
         if options.allow_exec { MountOption::Exec } else { MountOption::NoExec },
     ]);
-    let adapter = Adapter { sees_callers: matches!(target, MountTarget::Path(_)), fs };
+    // fuser refuses a comma in an option, and joins the options with commas.
+    let labels = options.selinux.iter().flat_map(|option| option.split(','));
+    config.mount_options.extend(labels.map(|part| MountOption::CUSTOM(part.to_owned())));
+    let sees_callers = matches!(target, MountTarget::Path(_)) || options.shares_pids;
+    let adapter = Adapter { sees_callers, fs };
     let adapter = AsyncAdapter::with_runtime(adapter, runtime);
     match target {
         MountTarget::Path(path) => Session::new(adapter, &path, &config).map_err(|error| {

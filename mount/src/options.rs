@@ -38,6 +38,10 @@ pub struct MountOptions {
     /// Asks the cluster before each `ENOENT`.
     pub strict: bool,
     pub allow_exec: bool,
+    /// SELinux options for the kernel, checked and quoted, such as `context="system_u:object_r:tmp_t:s0"`.
+    pub selinux: Vec<String>,
+    /// For an inherited descriptor: the process that has mounted is in this PID namespace.
+    pub shares_pids: bool,
 }
 
 impl MountOptions {
@@ -57,6 +61,8 @@ impl MountOptions {
             timeout: Duration::from_secs(60),
             strict: false,
             allow_exec: true,
+            selinux: Vec::new(),
+            shares_pids: false,
         }
     }
 

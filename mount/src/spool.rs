@@ -72,13 +72,7 @@ impl Spool {
 
     fn load(folder: &Path, identity: &Identity) -> io::Result<(Arc<Self>, Vec<Draft>)> {
         DirBuilder::new().recursive(true).mode(0o700).create(folder)?;
-        let lock = File::open(folder)?;
-        lock.try_lock().map_err(|error| match error {
-            TryLockError::WouldBlock => io::Error::other(
-                "another mount uses it: wait until that has ended, or give this one another spool",
-            ),
-            TryLockError::Error(error) => error,
-        })?;
+        let lock = lock(folder)?;
         let files = drafts_in(folder)?;
         if files.is_empty() {
             if fs::read_dir(folder)?.next().is_none() {
@@ -131,6 +125,10 @@ impl Spool {
 /// # Errors
 /// Those of the file system, and if a newer release has written the spool.
 pub fn pending_in(spool_dir: &Path) -> io::Result<Vec<PendingFile>> {
+    Ok(pending_drafts(spool_dir)?.into_iter().map(|(_, file)| file).collect())
+}
+
+fn pending_drafts(spool_dir: &Path) -> io::Result<Vec<(PathBuf, PendingFile)>> {
     let is_missing = |error: &io::Error| error.kind() == io::ErrorKind::NotFound;
     let files = match drafts_in(spool_dir) {
         Err(error) if is_missing(&error) => Vec::new(),
@@ -143,16 +141,41 @@ pub fn pending_in(spool_dir: &Path) -> io::Result<Vec<PendingFile>> {
     let mut pending = Vec::new();
     for (_, path) in files {
         match Journal::read(&path) {
-            Ok(journal) if journal.is_wanted() => pending.push(PendingFile {
-                key: format!("{prefix}{}", journal.key),
-                bytes: journal.size,
-                error: journal.error,
-            }),
+            Ok(journal) if journal.is_wanted() => {
+                let key = format!("{prefix}{}", journal.key);
+                pending.push((path, PendingFile { key, bytes: journal.size, error: journal.error }));
+            }
             Err(error) if !is_missing(&error) => return Err(error),
             _ => {}
         }
     }
     Ok(pending)
+}
+
+/// Removes the drafts that have the key and the size of one of `files`, for good. Blocks.
+///
+/// # Errors
+/// `WouldBlock` while a mount uses the spool, also without `files`. Otherwise as [`pending_in`].
+pub fn discard_spool(spool_dir: &Path, files: &[PendingFile]) -> io::Result<()> {
+    let _lock = lock(spool_dir)?;
+    for (path, pending) in pending_drafts(spool_dir)? {
+        if files.iter().any(|file| file.key == pending.key && file.bytes == pending.bytes) {
+            fs::remove_file(path)?;
+        }
+    }
+    atomic_file::sync_dir(spool_dir)
+}
+
+fn lock(folder: &Path) -> io::Result<File> {
+    let lock = File::open(folder)?;
+    lock.try_lock().map_err(|error| match error {
+        TryLockError::WouldBlock => io::Error::new(
+            io::ErrorKind::WouldBlock,
+            "another mount uses it: wait until that has ended, or give this one another spool",
+        ),
+        TryLockError::Error(error) => error,
+    })?;
+    Ok(lock)
 }
 
 /// Whether a mount has used this folder as its spool.

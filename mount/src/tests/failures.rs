@@ -200,3 +200,17 @@ async fn an_open_that_a_delete_overtakes_looks_the_name_up_again() {
     mount.put("f", b"new").await.unwrap();
     assert_eq!(model.content("f"), b"new");
 }
+
+#[tokio::test]
+async fn only_the_named_files_are_discarded_and_not_under_a_mount() {
+    let mount = Mounted::new(&Model::new()).await;
+    for name in ["dropped", "kept"] {
+        mount.write(mount.create(name, false).await.unwrap(), 0, b"x").await;
+    }
+    let (folder, pending) = (mount.spool.path(), || crate::pending_in(mount.spool.path()).unwrap());
+    let files = pending();
+    assert_eq!(crate::discard_spool(folder, &files).unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
+    drop(mount.fs);
+    crate::discard_spool(folder, &files[..1]).unwrap();
+    assert_eq!(pending(), files[1..]);
+}
