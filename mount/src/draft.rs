@@ -190,6 +190,10 @@ impl Draft {
         self.append(record, &[])
     }
 
+    pub fn retarget(&mut self, key: &str, if_version: u64) -> io::Result<()> {
+        self.note(Record::Target { key: key.to_owned(), if_version })
+    }
+
     pub fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {
         let (length, end) = (data.len() as u64, offset + data.len() as u64);
         blocking(data.len(), || {

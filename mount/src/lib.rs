@@ -1,6 +1,6 @@
 //! A bucket or a prefix as a folder, by FUSE. Files stay ordinary objects. `OVERVIEW.md` has the rules.
 //!
-//! - `mount`, `fuse`, `interrupt`: the session with the kernel.
+//! - `mount`, `fuse`, `callers`, `interrupt`: the session with the kernel.
 //! - `fs`: the file system, which knows neither FUSE nor the network. `inodes`, `cache` and `attr` hold its state.
 //! - `spool`, `draft`, `extents`: uncommitted data on the local disk. `export` copies it out. `layout`: the chunks of a commit.
 //! - `store`: what the file system needs of a cluster. `cluster`: that, over the SDK.
@@ -9,6 +9,7 @@
 
 mod attr;
 mod cache;
+mod callers;
 mod cluster;
 mod draft;
 mod error;

@@ -16,6 +16,7 @@ use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
+use crate::callers::Callers;
 use crate::cluster::{self, Cluster};
 use crate::error::MountError;
 use crate::fs::{FileSystem, Invalidation};
@@ -120,8 +121,8 @@ impl Mount {
         .await
     }
 
-    /// Commits all that is uncommitted, also of open files, and retries for at most `patience`. What it returns is synced to
-    /// the spool, and the next mount commits it.
+    /// Commits all that is uncommitted, and retries for at most `patience`. A file that is still being written gets a name that
+    /// ends in `.partial`. What it returns is synced to the spool, and the next mount commits it.
     pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
         self.fs.drain(patience).await
     }
@@ -179,11 +180,11 @@ fn connect(
     // fuser refuses a comma in an option, and joins the options with commas.
     let labels = options.selinux.iter().flat_map(|option| option.split(','));
     config.mount_options.extend(labels.map(|part| MountOption::CUSTOM(part.to_owned())));
-    let sees_callers = matches!(target, MountTarget::Path(_)) || options.shares_pids;
-    let adapter = Adapter { sees_callers, fs };
+    let callers = Arc::new(Callers::new(matches!(target, MountTarget::Path(_)) || options.shares_pids));
+    let adapter = Adapter { callers: Arc::clone(&callers), fs };
     let adapter = AsyncAdapter::with_runtime(adapter, runtime);
     match target {
-        MountTarget::Path(path) => Session::new(adapter, &path, &config).map_err(|error| {
+        MountTarget::Path(path) => Session::new(adapter, &path, &config).inspect(|_| callers.mounted_at(&path)).map_err(|error| {
             MountError::Local(format!(
                 "cannot mount at {}: {}. A mount needs /dev/fuse. Without root it also needs fusermount3 (package fuse3), \
                  and allow_other needs user_allow_other in /etc/fuse.conf",

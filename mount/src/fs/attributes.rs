@@ -74,7 +74,7 @@ impl FileSystem {
         }
         // So that `touch` returns after the commit.
         state.is_due |= state.draft.is_some() && new != old && change.size.is_none();
-        if state.writers == 0 && (new != old || change.size.is_some()) {
+        if state.writers.is_empty() && (new != old || change.size.is_some()) {
             self.commit(number, &mut state, Patience::Caller).await?;
         }
         self.stat(&mut self.tree(), number)
@@ -114,7 +114,7 @@ impl FileSystem {
         }
         // `tar` and `cp -p` do this to an empty file between its exclusive creation and its close.
         let interim =
-            state.interim.filter(|_| state.writers > 0 && base.size == 0 && !committed.is_permanent);
+            state.interim.filter(|_| !state.writers.is_empty() && base.size == 0 && !committed.is_permanent);
         if interim.is_some() {
             self.drop_version(base);
         }

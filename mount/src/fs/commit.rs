@@ -16,7 +16,7 @@ use super::superseded::{may_be_superseded, superseded};
 use super::{BACKOFF, FileState, FileSystem, timed_out, within};
 use crate::attr::now_ns;
 use crate::cache::Node;
-use crate::draft::{Draft, Journal, Record};
+use crate::draft::{Draft, Journal};
 use crate::error::{Errno, Result, is_transient, of_spool};
 use crate::layout;
 use crate::path;
@@ -34,6 +34,13 @@ pub(super) enum Patience {
     Caller,
     /// One attempt, however slow the network is.
     Background,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Destination {
+    /// The draft's own key, or a conflict key.
+    File,
+    Fragment,
 }
 
 /// An upload that runs while the file is written. The spool keeps its bytes too, so dropping it loses nothing.
@@ -78,7 +85,7 @@ impl FileState {
 }
 
 impl FileSystem {
-    /// A lost race is no error here: it sets `lost_race`, and the inode has the path of the conflict copy.
+    /// A lost race is no error here: it sets `has_lost`, and the inode has the path of the conflict copy.
     pub(super) async fn commit(&self, number: u64, state: &mut FileState, patience: Patience) -> Result<()> {
         let (attr, is_removed) =
             self.tree().inodes.get(number).map(|inode| (inode.attr, inode.is_removed))?;
@@ -92,8 +99,9 @@ impl FileSystem {
             tracing::warn!(%error, "cannot write to the spool");
             draft.journal.labels = labels;
         }
+        state.has_edits = false;
         let outcome = tokio::select! {
-            outcome = self.publish(number, state, patience) => outcome,
+            outcome = self.publish(number, state, patience, Destination::File) => outcome,
             () = self.abandon.notified() => Err(timed_out()),
         };
         counter!(COMMITS, "result" => if outcome.is_ok() { "ok" } else { "failed" }).increment(1);
@@ -136,17 +144,12 @@ impl FileSystem {
     /// Removes the draft.
     pub(super) fn discard(&self, number: u64, state: &mut FileState) {
         (state.stream, state.is_random, state.is_due) = (None, false, false);
-        (state.is_in_doubt, state.partial_key) = (false, None);
+        (state.is_in_doubt, state.partial_key, state.has_edits) = (false, None, false);
+        state.writers.values_mut().for_each(|writer| writer.has_changed = false);
         if let Some(draft) = state.draft.take() {
             draft.remove();
         }
         self.settle(number);
-    }
-
-    /// Sends the draft to a free name beside its own.
-    pub(super) fn divert(&self, draft: &mut Draft) -> StoreResult<()> {
-        let key = self.beside(&draft.journal.key);
-        draft.note(Record::Target { key, if_version: 0 }).map_err(of_spool)
     }
 
     /// A new conflict key.
@@ -155,19 +158,23 @@ impl FileSystem {
         beside.unwrap_or_else(|| conflict_key(path::split(key).1))
     }
 
-    async fn publish(
+    pub(super) async fn publish(
         &self,
         number: u64,
         state: &mut FileState,
         patience: Patience,
+        destination: Destination,
     ) -> StoreResult<Published> {
         let mut limit = if patience == Patience::Caller { self.options.timeout } else { BACKGROUND_STEP };
         let (mut rewrites, mut retry) = (false, 0);
         loop {
             let (start, was_streamed) = (Instant::now(), state.stream.is_some());
-            let outcome = match self.attempt(number, state, rewrites, limit).await {
-                Err(error) if error == superseded() => self.salvage(number, state, limit).await,
-                outcome => outcome,
+            let outcome = match destination {
+                Destination::Fragment => self.send_fragment(state, rewrites, limit).await,
+                Destination::File => match self.attempt(number, state, rewrites, limit).await {
+                    Err(error) if error == superseded() => self.salvage(number, state, limit).await,
+                    outcome => outcome,
+                },
             };
             let error = match outcome {
                 Ok(Some(published)) => return Ok(published),
@@ -219,8 +226,8 @@ impl FileSystem {
         if let Some(own) = self.find_own(attempt).await? {
             return Ok(Some((Committed::found(own), None)));
         }
-        self.divert(draft)?;
-        let copy = draft.journal.key.clone();
+        let copy = self.beside(&key);
+        draft.retarget(&copy, 0).map_err(of_spool)?;
         tracing::warn!(
             ?key,
             ?copy,
@@ -233,7 +240,8 @@ impl FileSystem {
     /// The inode follows its draft to a conflict key, so that later writes go to the copy too.
     pub(super) fn follow_copy(&self, number: u64, state: &mut FileState, key: &str, copy: &str) {
         counter!(CONFLICTS).increment(1);
-        (state.lost_race, state.interim) = (state.writers > 0, None);
+        state.interim = None;
+        state.writers.values_mut().for_each(|writer| writer.has_lost = true);
         let mut tree = self.tree();
         tree.inodes.rename(number, copy, 0);
         tree.cache.doubt(key, Instant::now());
@@ -345,6 +353,7 @@ impl FileSystem {
         }
         self.discard(number, state);
         self.hold(number, state).await;
+        self.remove_fragment(state).await;
         Ok(())
     }
 

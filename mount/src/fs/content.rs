@@ -39,8 +39,16 @@ impl FileSystem {
     }
 
     pub async fn write(&self, number: u64, handle: u64, offset: u64, data: &[u8]) -> Result<()> {
-        let end = offset.checked_add(data.len() as u64).filter(|end| *end <= MAX_VERSION_BYTES);
-        let end = end.ok_or(Errno(libc::EFBIG))?;
+        self.write_at(number, handle, Some(offset), data).await
+    }
+
+    /// A write with `O_APPEND`.
+    pub async fn append(&self, number: u64, handle: u64, data: &[u8]) -> Result<()> {
+        self.write_at(number, handle, None, data).await
+    }
+
+    /// No offset: at the end.
+    async fn write_at(&self, number: u64, handle: u64, at: Option<u64>, data: &[u8]) -> Result<()> {
         if data.is_empty() {
             return Ok(());
         }
@@ -48,10 +56,14 @@ impl FileSystem {
         self.make_room(number, data.len() as u64 + EXTENT_COST).await?;
         let mut state = self.state(number).await?;
         self.recognize_commit(number, &mut state).await;
+        let offset = at.unwrap_or(self.attr(number)?.size);
+        let end = offset.checked_add(data.len() as u64).filter(|end| *end <= MAX_VERSION_BYTES);
+        let end = end.ok_or(Errno(libc::EFBIG))?;
         self.pin(&self.path(number)?, &mut state).await?;
         state.unstream(offset);
         self.change(number, &mut state, handle, |draft| draft.write(offset, data))?;
         state.is_due = true;
+        state.has_edits |= at.is_some();
         counter!(WRITTEN_BYTES).increment(data.len() as u64);
         self.stream(number, &mut state, end).await;
         Ok(())
@@ -79,7 +91,7 @@ impl FileSystem {
         let (source, pin) = {
             let mut state = self.state(from).await?;
             // A writer's next commit may drop the version.
-            let is_settled = state.draft.is_none() && state.writers == 0 && !state.is_partial;
+            let is_settled = state.draft.is_none() && state.writers.is_empty() && !state.is_partial;
             let source = state.base.clone().filter(|_| from != to && is_settled);
             (source.ok_or(UNSUPPORTED)?, self.pin(&self.path(from)?, &mut state).await?)
         };
@@ -102,7 +114,7 @@ impl FileSystem {
         self.change(to, &mut state, handle, |draft| {
             draft.note(Record::Inherit { base, bytes: offset + length, labels })
         })?;
-        (state.pin, state.is_due) = (pin, true);
+        (state.pin, state.is_due, state.has_edits) = (pin, true, true);
         Ok(length)
     }
 
@@ -120,7 +132,9 @@ impl FileSystem {
             self.pin(&self.path(number)?, state).await?;
         }
         state.unstream(size);
-        self.change(number, state, handle, |draft| draft.note(Record::Resize { size }))
+        self.change(number, state, handle, |draft| draft.note(Record::Resize { size }))?;
+        state.has_edits = true;
+        Ok(())
     }
 
     /// Applies a change to the draft, which is begun if there is none.
@@ -147,6 +161,9 @@ impl FileSystem {
         }
         let (size, cost, time_ns) = (draft.journal.size, draft.cost, now_ns());
         (state.draft, state.writer) = (Some(draft), handle);
+        if let Some(writer) = state.writers.get_mut(&handle) {
+            writer.has_changed = true;
+        }
         let mut tree = self.tree();
         let inode = tree.inodes.get(number)?;
         (inode.attr.size, inode.attr.mtime_ns, inode.attr.ctime_ns) = (size, time_ns, time_ns);
@@ -211,16 +228,15 @@ impl FileSystem {
         Ok(Draft::create(&self.spool, records).map_err(of_spool)?)
     }
 
-    /// Commits the largest drafts until the spool can take so many bytes more. The file's next commit drops that version.
+    /// Commits or stages the largest drafts until the spool can take so many bytes more.
     async fn make_room(&self, writing: u64, bytes: u64) -> Result<()> {
+        let mut stuck = Vec::new();
         while self.spool.used() + bytes > self.options.spool_bytes {
             let largest = {
                 let tree = self.tree();
-                let hopeful = tree
-                    .inodes
-                    .dirty
-                    .iter()
-                    .filter(|(number, backlog)| backlog.error.is_none() || **number == writing);
+                let hopeful = tree.inodes.dirty.iter().filter(|(number, backlog)| {
+                    (backlog.error.is_none() || **number == writing) && !stuck.contains(*number)
+                });
                 hopeful.max_by_key(|(_, backlog)| backlog.spool_bytes).map(|(number, _)| *number)
             };
             let Some(number) = largest else {
@@ -232,10 +248,20 @@ impl FileSystem {
             if self.spool.used() + bytes <= self.options.spool_bytes {
                 break;
             }
-            match self.commit(number, &mut state, Patience::Caller).await {
+            let outcome = if state.is_unfinished() {
+                // Such a draft may be as small as it can get.
+                if state.draft.as_ref().is_some_and(|draft| draft.journal.extents.is_empty()) {
+                    stuck.push(number);
+                }
+                self.stage(number, &mut state).await
+            } else {
+                self.commit(number, &mut state, Patience::Caller).await
+            };
+            match outcome {
                 // In an outage each further file would take the whole timeout.
                 Err(errno) if number == writing || errno == Errno(libc::EIO) => return Err(errno),
-                _ => {}
+                Err(_) => stuck.push(number),
+                Ok(()) => {}
             }
         }
         Ok(())

@@ -1,11 +1,13 @@
 //! Opens and closes files. All handles of an inode share one state, as they share its page cache.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dfs_types::limits::MAX_INLINE_BYTES;
 
 use super::commit::{Patience, Stream};
+use super::fragments::StagedFragment;
 use super::{FileSystem, lock};
 use crate::attr::Attr;
 use crate::cache::Node;
@@ -27,7 +29,14 @@ pub(crate) struct FileState {
     pub(super) stream: Option<Stream>,
     /// The draft is not streamed: it was not written in order, or its stream has failed.
     pub(super) is_random: bool,
-    pub(super) writers: u32,
+    /// The handles that may write.
+    pub(super) writers: BTreeMap<u64, WriteHandle>,
+    /// Since the last commit began, the file was changed otherwise than by `O_APPEND`.
+    pub(super) has_edits: bool,
+    /// The beginning of a draft that has outgrown the spool.
+    pub(super) staged: Option<StagedFragment>,
+    /// A stop has given the inode the name of a fragment.
+    pub(super) is_set_aside: bool,
     /// The handle that made the last change.
     pub(super) writer: u64,
     /// The next close commits. A file that was only created or truncated waits for its release: a shell closes a
@@ -35,8 +44,7 @@ pub(crate) struct FileState {
     pub(super) is_due: bool,
     /// The handle for which `base` was committed. Its next commit drops that version.
     pub(super) interim: Option<u64>,
-    /// The content was saved as a conflict copy, and the writer does not know yet.
-    pub(super) lost_race: bool,
+
     /// A commit of the draft may have been applied without a response.
     pub(super) is_in_doubt: bool,
     /// Where the draft is being salvaged, so that a retry makes no second copy.
@@ -45,7 +53,31 @@ pub(crate) struct FileState {
     pub(super) is_partial: bool,
 }
 
+#[derive(Default)]
+pub(super) struct WriteHandle {
+    /// The draft has changes by it.
+    pub has_changed: bool,
+    /// Its content was saved as a conflict copy. Each `close` and `fsync` reports that, so that a child cannot swallow it.
+    pub has_lost: bool,
+}
+
 impl FileState {
+    /// The draft is half a file, and must not replace a whole one. Appends are whole at any time.
+    pub(super) fn is_unfinished(&self) -> bool {
+        self.has_edits && !self.writers.is_empty()
+    }
+
+    /// Whether the last `close` of this handle commits. That of a `touch` does not publish what another handle is writing.
+    fn is_due_for(&self, handle: u64) -> bool {
+        let has_changed = self.writers.get(&handle).is_some_and(|writer| writer.has_changed);
+        self.is_due && (has_changed || self.writers.values().all(|writer| !writer.has_changed))
+    }
+
+    fn check_not_lost(&self, handle: u64) -> Result<()> {
+        let has_lost = self.writers.get(&handle).is_some_and(|writer| writer.has_lost);
+        if has_lost { Err(Errno(libc::ESTALE)) } else { Ok(()) }
+    }
+
     pub fn of(base: Option<Arc<Object>>) -> Self {
         Self { base, ..Self::default() }
     }
@@ -110,28 +142,32 @@ impl FileSystem {
             state.is_due = false;
         }
         self.tree().inodes.get(number)?.opens += 1;
-        state.writers += u32::from(writes);
+        if writes {
+            state
+                .writers
+                .insert(handle, WriteHandle { has_changed: access == Access::Truncate, has_lost: false });
+        }
         Ok(handle)
     }
 
-    /// Each `close` of a descriptor, of which a handle can have many.
-    pub async fn flush(&self, number: u64, handle: u64) -> Result<()> {
+    /// Each `close` of a descriptor, of which a handle can have many. `is_last` is awaited only if there is something to commit.
+    pub async fn flush(&self, number: u64, handle: u64, is_last: impl Future<Output = bool>) -> Result<()> {
         if !writes(handle) {
             return Ok(());
         }
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
-        if state.is_due {
+        if state.is_due_for(handle) && is_last.await {
             self.commit(number, &mut state, Patience::Caller).await?;
         }
-        report_race(&mut state)
+        state.check_not_lost(handle)
     }
 
-    pub async fn fsync(&self, number: u64) -> Result<()> {
+    pub async fn fsync(&self, number: u64, handle: u64) -> Result<()> {
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
         self.commit(number, &mut state, Patience::Caller).await?;
-        report_race(&mut state)
+        state.check_not_lost(handle)
     }
 
     /// The end of a handle. No caller waits for it, and the kernel may have forgotten the inode already.
@@ -139,13 +175,12 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let Ok(mut state) = self.state(number).await else { return };
         if writes(handle) {
-            state.writers = state.writers.saturating_sub(1);
+            state.writers.remove(&handle);
             let is_untried = state.draft.as_ref().is_some_and(|draft| !draft.journal.is_closed());
-            if is_untried && (state.writers == 0 || state.writer == handle) {
+            if is_untried && (state.writers.is_empty() || state.writer == handle) {
                 // A failure is logged, and the commit is retried.
                 let _ = self.commit(number, &mut state, Patience::Background).await;
             }
-            state.lost_race &= state.writers > 0;
         }
         let (is_last, is_removed) = self.tree().inodes.get(number).map_or((false, false), |inode| {
             inode.opens = inode.opens.saturating_sub(1);
@@ -153,6 +188,7 @@ impl FileSystem {
         });
         if is_last && is_removed {
             self.discard(number, &mut state);
+            self.remove_fragment(&mut state).await;
         }
         if is_last && state.draft.is_none() {
             state.pin = None;
@@ -251,8 +287,4 @@ impl FileSystem {
 
 fn writes(handle: u64) -> bool {
     handle & 1 == 1
-}
-
-fn report_race(state: &mut FileState) -> Result<()> {
-    if std::mem::take(&mut state.lost_race) { Err(Errno(libc::ESTALE)) } else { Ok(()) }
 }

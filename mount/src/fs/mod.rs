@@ -8,6 +8,7 @@ mod calls;
 mod commit;
 mod content;
 mod files;
+mod fragments;
 mod links;
 mod lookup;
 mod names;

@@ -10,6 +10,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::calls::Failure;
 use super::commit::version_of;
+use super::files::WriteHandle;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
 use crate::cache::Node;
@@ -62,8 +63,8 @@ impl FileSystem {
             self.forget(stat.number, 1);
             return Err(errno);
         }
-        (state.writers, state.writer, state.interim) =
-            (state.writers + 1, handle, (!is_permanent).then_some(handle));
+        state.writers.insert(handle, WriteHandle { has_changed: !is_exclusive, has_lost: false });
+        (state.writer, state.interim) = (handle, (!is_permanent).then_some(handle));
         let mut tree = self.tree();
         tree.inodes.get(stat.number)?.opens += 1;
         Ok((self.stat(&mut tree, stat.number)?, handle))

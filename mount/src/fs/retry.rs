@@ -11,7 +11,7 @@ use super::commit::Patience;
 use super::{FileState, FileSystem, Tree};
 use crate::attr::{Attr, Kind};
 use crate::draft::Draft;
-use crate::error::is_transient;
+use crate::error::{is_transient, of_spool};
 use crate::inodes::Backlog;
 use crate::spool::PendingFile;
 use crate::store::{Object, StoreResult};
@@ -22,15 +22,15 @@ const COMMITS_AT_ONCE: usize = 8;
 const DRAIN_PAUSE: Duration = Duration::from_millis(500);
 
 impl FileSystem {
-    /// Takes over the drafts of an earlier mount, oldest first. One that was still being written gets a conflict key, so that
+    /// Takes over the drafts of an earlier mount, oldest first. One that was still being written is saved as a fragment, so that
     /// half a file never replaces a whole one.
     pub async fn adopt(&self, drafts: Vec<Draft>) -> StoreResult<()> {
         for mut draft in drafts {
             let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
             if is_taken || !draft.is_whole() {
                 let key = draft.journal.key.clone();
-                self.divert(&mut draft)?;
-                let copy = &draft.journal.key;
+                let copy = if draft.is_whole() { self.beside(&key) } else { self.fragment_key(&key) };
+                draft.retarget(&copy, 0).map_err(of_spool)?;
                 tracing::warn!(
                     ?key,
                     ?copy,
@@ -60,7 +60,7 @@ impl FileSystem {
         self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now), false).await;
     }
 
-    /// Commits all drafts, also those of open files. Returns those that are left after `patience`, synced.
+    /// Commits all drafts, unfinished ones as fragments. Returns those that are left after `patience`, synced.
     pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
         let start = Instant::now();
         let commits = async {
@@ -145,7 +145,13 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let Ok(mut state) = self.state(number).await else { return };
         let is_closed = state.draft.as_ref().is_some_and(|draft| draft.journal.is_closed());
-        if also_unclosed || is_closed || state.writers == 0 {
+        if also_unclosed
+            && state.is_unfinished()
+            && let Err(error) = self.set_aside(number, &mut state)
+        {
+            return self.postpone(number, &mut state, &error);
+        }
+        if also_unclosed || is_closed || state.writers.is_empty() {
             // A failure is in the backlog.
             let _ = self.commit(number, &mut state, Patience::Background).await;
         }

@@ -102,8 +102,7 @@ impl FileSystem {
         if let Some(own) = self.find_own(whole).await? {
             return Ok(Some((Committed::found(own), None)));
         }
-        let key =
-            state.partial_key.get_or_insert_with(|| self.beside(&format!("{}.partial", whole.key))).clone();
+        let key = state.partial_key.get_or_insert_with(|| self.fragment_key(whole.key)).clone();
         // A copy or a truncation has no bytes of its own.
         let size = if whole.draft.journal.extents.is_empty() { 0 } else { whole.size };
         let mut labels = whole.labels.clone();

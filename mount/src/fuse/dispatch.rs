@@ -86,7 +86,7 @@ impl Adapter {
         F: Future<Output = error::Result<T>> + Send + 'static,
     {
         let (start, mut call) = (Instant::now(), Box::pin(call(Arc::clone(&self.fs))));
-        let ending = run_until(&mut call, interrupt::requested(context, self.sees_callers)).await;
+        let ending = run_until(&mut call, interrupt::requested(context, self.callers.are_visible)).await;
         let if_effective = if_effective.filter(|_| matches!(ending, Ending::Effective));
         let outcome = if let Ending::Finished(outcome) = ending {
             outcome

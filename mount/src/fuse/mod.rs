@@ -10,10 +10,10 @@ mod operations;
 
 use std::sync::Arc;
 
+use crate::callers::Callers;
 use crate::fs::FileSystem;
 
 pub(crate) struct Adapter {
     pub fs: Arc<FileSystem>,
-    /// False if another process has mounted, which may be in another PID namespace.
-    pub sees_callers: bool,
+    pub callers: Arc<Callers>,
 }

@@ -161,6 +161,7 @@ impl AsyncFilesystem for Adapter {
             ..Holdings::of(stat)
         };
         let (stat, handle) = self.run_holding(context, "create", call, holdings).await?;
+        self.callers.opened(stat.number, handle, context.pid());
         Ok((entry(&stat), opened(handle)))
     }
 
@@ -216,7 +217,11 @@ impl AsyncFilesystem for Adapter {
             fs.open(ino.0, access, thread).await
         };
         let holdings = move |handle: &u64| Holdings { lookups: Vec::new(), handle: Some((ino.0, *handle)) };
-        Ok(opened(self.run_holding(context, "open", call, holdings).await?))
+        let handle = self.run_holding(context, "open", call, holdings).await?;
+        if access != Access::Read {
+            self.callers.opened(ino.0, handle, thread);
+        }
+        Ok(opened(handle))
     }
 
     async fn release(
@@ -227,6 +232,7 @@ impl AsyncFilesystem for Adapter {
         _: Option<LockOwner>,
         _: bool,
     ) -> Result<()> {
+        self.callers.released(ino.0, handle.0);
         self.fs.release(ino.0, handle.0).await;
         Ok(())
     }
@@ -253,7 +259,7 @@ impl AsyncFilesystem for Adapter {
         offset: u64,
         data: WriteData,
         write_flags: WriteFlags,
-        _: OpenFlags,
+        flags: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<u32> {
         let length = data.len() as u32;
@@ -262,7 +268,15 @@ impl AsyncFilesystem for Adapter {
             let outcome = self.fs.write(ino.0, handle.0, offset, &data).await;
             return outcome.map(|()| length).map_err(|errno| Errno::from_i32(errno.0));
         }
-        let call = move |fs: Arc<FileSystem>| async move { fs.write(ino.0, handle.0, offset, &data).await };
+        self.callers.wrote(ino.0, handle.0, context.pid());
+        let appends = flags.0 & libc::O_APPEND != 0;
+        let call = move |fs: Arc<FileSystem>| async move {
+            if appends {
+                fs.append(ino.0, handle.0, &data).await
+            } else {
+                fs.write(ino.0, handle.0, offset, &data).await
+            }
+        };
         self.run_change(context, "write", call).await.map(|()| length)
     }
 
@@ -273,11 +287,13 @@ impl AsyncFilesystem for Adapter {
         handle: FileHandle,
         _: LockOwner,
     ) -> Result<()> {
-        self.run(context, "flush", move |fs| async move { fs.flush(ino.0, handle.0).await }).await
+        let (callers, thread) = (Arc::clone(&self.callers), context.pid());
+        let is_last = async move { callers.is_last_close(ino.0, handle.0, thread).await };
+        self.run(context, "flush", move |fs| async move { fs.flush(ino.0, handle.0, is_last).await }).await
     }
 
-    async fn fsync(&self, context: &RequestContext, ino: INodeNo, _: FileHandle, _: bool) -> Result<()> {
-        self.run(context, "fsync", move |fs| async move { fs.fsync(ino.0).await }).await
+    async fn fsync(&self, context: &RequestContext, ino: INodeNo, handle: FileHandle, _: bool) -> Result<()> {
+        self.run(context, "fsync", move |fs| async move { fs.fsync(ino.0, handle.0).await }).await
     }
 
     async fn opendir(&self, _: &RequestContext, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
@@ -366,6 +382,7 @@ impl AsyncFilesystem for Adapter {
         if offset != to_offset {
             return Err(Errno::EOPNOTSUPP);
         }
+        self.callers.wrote(to.0, handle.0, context.pid());
         let call = move |fs: Arc<FileSystem>| async move {
             fs.copy_range(from.0, to.0, handle.0, offset, length).await
         };

@@ -27,9 +27,9 @@ async fn two_mounts_race_and_both_contents_survive() {
     one.write(won, 0, b"A").await;
     other.write(lost, 3, b"B").await;
     one.close(won).await.unwrap();
-    assert_eq!(other.fs.flush(lost.0, lost.1).await, Err(Errno(libc::ESTALE)));
+    assert_eq!(other.flush(lost).await, Err(Errno(libc::ESTALE)));
     other.write(lost, 4, b"C").await;
-    other.close(lost).await.unwrap();
+    assert_eq!(other.close(lost).await, Err(Errno(libc::ESTALE)));
     assert_eq!((model.content("f"), conflict_copy(&model)), (b"A...".to_vec(), b"...BC".to_vec()));
     assert_eq!(other.read(other.open("f", Access::Read).await.unwrap()).await, b"A...");
 }
@@ -71,6 +71,7 @@ async fn half_a_file_is_saved_beside_the_whole_one() {
     let mount = mount.restart().await;
     assert!(mount.fs.drain(LONG).await.is_empty());
     assert_eq!((model.content("f"), conflict_copy(&model)), (b"whole".to_vec(), b"ha".to_vec()));
+    assert!(model.keys()[1].ends_with(".partial"));
 }
 
 #[tokio::test]
@@ -164,7 +165,7 @@ async fn a_retry_does_not_publish_a_file_that_is_being_written_again() {
     let mount = mount.restart().await;
     model.state().refusal = None;
     let file = mount.open("f", Access::Truncate).await.unwrap();
-    mount.fs.flush(file.0, file.1).await.unwrap();
+    mount.flush(file).await.unwrap();
     mount.write(file, 0, b"ha").await;
     mount.fs.retry_due().await;
     assert_eq!(model.content("f"), b"whole");
@@ -180,7 +181,7 @@ async fn an_interrupted_call_finishes_its_commit_and_begins_no_change() {
     let mount = Mounted::new(&model).await;
     let file = mount.create("f", false).await.unwrap();
     mount.write(file, 0, b"kept").await;
-    finish_interrupted(mount.fs.flush(file.0, file.1)).await.unwrap();
+    finish_interrupted(mount.flush(file)).await.unwrap();
     assert_eq!(finish_interrupted(mount.fs.write(file.0, file.1, 0, b"late")).await, Err(EINTR));
     assert_eq!(finish_interrupted(mount.fs.open(file.0, Access::Truncate, 1)).await, Err(EINTR));
     assert_eq!(finish_interrupted(mount.fs.unlink(ROOT, "f")).await, Err(EINTR));

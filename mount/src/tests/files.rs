@@ -15,10 +15,10 @@ async fn a_redirection_never_publishes_an_empty_file() {
     let mount = Mounted::new(&model).await;
     mount.put("f", b"old").await.unwrap();
     let file = mount.open("f", Access::Truncate).await.unwrap();
-    mount.fs.flush(file.0, file.1).await.unwrap();
+    mount.flush(file).await.unwrap();
     assert_eq!(model.content("f"), b"old");
     mount.write(file, 0, b"new").await;
-    mount.fs.flush(file.0, file.1).await.unwrap();
+    mount.flush(file).await.unwrap();
     assert_eq!(model.content("f"), b"new");
     // A mapped page comes after the last close.
     mount.write(file, 0, b"N").await;
@@ -33,7 +33,7 @@ async fn only_one_mount_gets_a_lock_file_and_its_interim_versions_go() {
     let lock = one.create("lock", true).await.unwrap();
     assert_eq!(other.create("lock", true).await.err(), Some(Errno(libc::EEXIST)));
     one.write(lock, 0, b"a").await;
-    one.fs.fsync(lock.0).await.unwrap();
+    one.fs.fsync(lock.0, lock.1).await.unwrap();
     one.write(lock, 1, b"b").await;
     one.close(lock).await.unwrap();
     let again = one.open("lock", Access::Write).await.unwrap();

@@ -91,7 +91,7 @@ async fn a_redirection_behind_an_interrupted_close_spares_its_conflict_copy() {
     let file = mount.create("f", true).await.unwrap();
     mount.write(file, 0, b"first").await;
     model.put("f", b"theirs", &Labels::default());
-    let rest = interrupt(model.stall(Request::Mutate), mount.fs.flush(file.0, file.1)).await;
+    let rest = interrupt(model.stall(Request::Mutate), mount.flush(file)).await;
     assert_eq!(tokio::join!(redirect(&mount, "f"), rest).0, Ok(()));
     assert_eq!((model.content("f"), conflict_copy(&model)), (b"new".to_vec(), b"first".to_vec()));
 }

@@ -2,6 +2,7 @@
 
 mod failures;
 mod files;
+mod fragments;
 mod interrupts;
 mod links;
 mod model;
@@ -106,8 +107,13 @@ impl Mounted {
         self.fs.read(file.0, 0, u64::MAX).await.unwrap().to_vec()
     }
 
+    /// The last `close` that the mount can tell.
+    async fn flush(&self, file: Open) -> Result<()> {
+        self.fs.flush(file.0, file.1, std::future::ready(true)).await
+    }
+
     async fn close(&self, file: Open) -> Result<()> {
-        let outcome = self.fs.flush(file.0, file.1).await;
+        let outcome = self.flush(file).await;
         self.fs.release(file.0, file.1).await;
         outcome
     }

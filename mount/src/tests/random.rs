@@ -33,7 +33,7 @@ async fn a_file_is_what_was_written_to_it() {
                     mount.fs.setattr(file.0, file.1, change).await.unwrap();
                 }
                 9 => {
-                    mount.fs.fsync(file.0).await.unwrap();
+                    mount.fs.fsync(file.0, file.1).await.unwrap();
                     assert!(model.content("f") == expected, "seed {seed}, step {step}");
                 }
                 10 => mount.follow(),
@@ -48,6 +48,7 @@ async fn a_file_is_what_was_written_to_it() {
             }
             assert!(mount.read(file).await == expected, "seed {seed}, step {step}");
         }
+        mount.close(file).await.unwrap();
         assert_eq!(model.keys(), ["f"], "seed {seed}");
     }
 }

@@ -64,7 +64,7 @@ async fn a_commit_whose_response_was_lost_is_recognized_without_the_old_version(
             if restarts {
                 mount = mount.restart().await;
             }
-            mount.fs.fsync(mount.find("f").await.unwrap()).await.unwrap();
+            mount.fs.fsync(mount.find("f").await.unwrap(), 0).await.unwrap();
             assert!(mount.spooled().is_empty() && mount.model.content("f") == content(1, size, "new"));
             assert_eq!(mount.model.keys(), ["f"]);
             assert_eq!(mount.model.object("f").version, version);
@@ -93,7 +93,7 @@ async fn a_descriptor_that_goes_on_after_eio_is_no_conflict_with_the_own_commit(
         let mount = Mounted::with(&bucket(has_trash), |options| options.timeout = Duration::ZERO).await;
         let file = append(&mount, CHUNKED).await;
         mount.model.state().loses_response = true;
-        assert_eq!(mount.fs.fsync(file.0).await, Err(Errno(libc::EIO)));
+        assert_eq!(mount.fs.fsync(file.0, file.1).await, Err(Errno(libc::EIO)));
         if extends {
             mount.fs.extend(file.0, file.1, CHUNKED as u64 + 5).await.unwrap();
         }
@@ -153,11 +153,11 @@ async fn an_open_edit_that_loses_its_version_is_saved_and_reads_no_zeros() {
         model.put("f", b"theirs", &Labels::default());
         model.state().has_expired_tokens = true;
         assert_eq!(mount.fs.read(reader.0, 0, 9).await, Err(ESTALE));
-        assert_eq!(mount.fs.flush(file.0, file.1).await, Err(ESTALE));
+        assert_eq!(mount.flush(file).await, Err(ESTALE));
         assert_eq!(mount.fs.read(reader.0, 0, 9).await, Err(ESTALE));
 
         mount.write(file, CHUNKED as u64 + 3, b"er").await;
-        mount.close(file).await.unwrap();
+        assert_eq!(mount.close(file).await, Err(ESTALE));
         assert!(conflict_copy(&model) == content(0, CHUNKED, "newer") && mount.spooled().is_empty());
         assert!(partial_key(&model).starts_with("f.conflict-"));
         assert_eq!(mount.read(mount.open("f", Access::Read).await.unwrap()).await, b"theirs");
@@ -177,13 +177,12 @@ async fn a_read_of_a_version_that_cannot_be_had_gives_estale() {
     }
 }
 
-/// A shell keeps a descriptor, and each child that ends closes a duplicate.
 #[tokio::test]
 async fn a_file_that_stays_open_after_a_close_keeps_its_content() {
     let model = bucket(true);
     let mount = Mounted::new(&model).await;
     let file = append(&mount, CHUNKED).await;
-    mount.fs.flush(file.0, file.1).await.unwrap();
+    mount.flush(file).await.unwrap();
     model.put("f", b"theirs", &Labels::default());
     assert!(mount.read(file).await == content(1, CHUNKED, "new"));
     mount.write(file, CHUNKED as u64 + 3, b"er").await;
@@ -202,7 +201,7 @@ async fn a_denied_commit_is_not_taken_for_a_lost_version() {
     let chmod = mount.fs.setattr(mount.find("g").await.unwrap(), 0, CHMOD).await;
     assert_eq!(chmod.err(), Some(Errno(libc::EACCES)));
     model.state().refusal = None;
-    mount.fs.fsync(file.0).await.unwrap();
+    mount.fs.fsync(file.0, file.1).await.unwrap();
     assert_eq!(model.keys(), ["f", "g"]);
     assert!(model.content("f") == content(1, CHUNKED, "new"));
 }

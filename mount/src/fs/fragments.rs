@@ -1,0 +1,129 @@
+//! Files that are still being written when their bytes must leave the spool: at a stop, and when it is full. Half a file
+//! never replaces a whole one, so they get a name of their own, which ends in `.partial` and matches no pattern of the file's.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dfs_client::ErrorCode;
+use dfs_client::attributes::outlives_content;
+
+use super::commit::{Attempt, Destination, Patience, Published, version_of};
+use super::{FileState, FileSystem};
+use crate::cache::Node;
+use crate::draft::{Draft, Record};
+use crate::error::{Result, of_spool};
+use crate::store::{Committed, Mutation, Object, StoreResult};
+
+/// The file in the cluster that has what a draft has written so far. The draft is an edit of it, so its commit sends no chunk
+/// again, and is conditional like any other.
+pub(super) struct StagedFragment {
+    key: String,
+    /// None before its first commit.
+    object: Option<Arc<Object>>,
+}
+
+impl FileSystem {
+    /// A new name for a part of this file.
+    pub(super) fn fragment_key(&self, key: &str) -> String {
+        self.beside(&format!("{key}.partial"))
+    }
+
+    /// For an unfinished file at a stop. The inode follows its draft, so that later writes spare the old file too.
+    pub(super) fn set_aside(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+        let Some(draft) = state.draft.as_mut().filter(|_| !state.is_set_aside) else { return Ok(()) };
+        let key = draft.journal.key.clone();
+        if draft.journal.size == 0 {
+            tracing::warn!(?key, "the mount stops while the file is open and empty: it stays as it was");
+            self.discard(number, state);
+            // What its handles still write must not become an edit of the old content.
+            (state.base, state.pin) = (None, None);
+            self.stale(number, &key);
+            return Ok(());
+        }
+        let copy = self.fragment_key(&key);
+        draft.retarget(&copy, 0).map_err(of_spool)?;
+        tracing::warn!(
+            ?key,
+            ?copy,
+            "the mount stops while the file is being written: it stays as it was, and the fragment is saved beside it"
+        );
+        (state.stream, state.is_set_aside) = (None, true);
+        self.follow_copy(number, state, &key, &copy);
+        Ok(())
+    }
+
+    /// Moves the bytes of an unfinished draft from the spool into its fragment. After a failure the draft is unchanged.
+    pub(super) async fn stage(&self, number: u64, state: &mut FileState) -> Result<()> {
+        // An upload is bound to its key.
+        state.stream = None;
+        let (committed, _) = self.publish(number, state, Patience::Caller, Destination::Fragment).await?;
+        let (Some(draft), Some(staged)) = (&state.draft, &mut state.staged) else { return Ok(()) };
+        let journal = &draft.journal;
+        let object = version_of(&committed, journal.size, &journal.labels);
+        let replaced = staged.object.replace(Arc::clone(&object));
+        let target = Record::Target { key: journal.key.clone(), if_version: journal.if_version };
+        let (base, labels) = (Some((*object).clone()), journal.labels.clone());
+        let pin = self.open_object(&staged.key, &object).await?;
+        let records = [target, Record::Inherit { base, bytes: journal.size, labels }];
+        let rest = Draft::create(&self.spool, records).map_err(of_spool)?;
+        match replaced {
+            None => tracing::info!(
+                key = ?journal.key, copy = ?staged.key,
+                "the spool is full: until the file is closed, its beginning is kept beside it"
+            ),
+            Some(replaced) if !committed.is_permanent => self.drop_version(replaced),
+            Some(_) => {}
+        }
+        {
+            let mut tree = self.tree();
+            tree.record(&staged.key, Node::File(object), committed.position);
+            tree.inodes.dirty.entry(number).or_default().spool_bytes = rest.cost;
+        }
+        state.pin = Some(pin);
+        if let Some(full) = state.draft.replace(rest) {
+            full.remove();
+        }
+        Ok(())
+    }
+
+    /// One attempt of [`Self::stage`]. None: the fragment's name is taken, and the next attempt has another.
+    pub(super) async fn send_fragment(
+        &self,
+        state: &mut FileState,
+        rewrites: bool,
+        limit: Duration,
+    ) -> StoreResult<Option<Published>> {
+        let own_key = state.draft.as_ref().expect("only drafts are staged").journal.key.clone();
+        let pin = self.pin(&own_key, state).await?;
+        let draft = state.draft.as_ref().expect("pinning keeps the draft");
+        let staged = state
+            .staged
+            .get_or_insert_with(|| StagedFragment { key: self.fragment_key(&own_key), object: None });
+        let (key, if_version) =
+            (staged.key.as_str(), staged.object.as_ref().map_or(0, |object| object.version));
+        let mut labels = draft.journal.labels.clone();
+        labels.metadata.retain(|name, _| outlives_content(name));
+        let attempt =
+            Attempt { key, if_version, rewrites, labels: &labels, ..Attempt::of(draft, pin.as_ref(), limit) };
+        match self.send(attempt, None).await {
+            Err(error) if error.code == ErrorCode::VersionMismatch => {}
+            outcome => return outcome.map(Some),
+        }
+        let own = self.find_own(attempt).await?;
+        if own.is_none() {
+            state.staged = None;
+        }
+        Ok(own.map(|own| (Committed::found(own), None)))
+    }
+
+    /// The cluster has all of the file, or it is deleted. If this fails, the fragment stays.
+    pub(super) async fn remove_fragment(&self, state: &mut FileState) {
+        let Some(StagedFragment { key, object: Some(object) }) = state.staged.take() else { return };
+        let delete = Mutation::Delete { key: &key, if_version: object.version };
+        let outcome = self.patiently(|| self.store.mutate(delete)).await;
+        self.tree().cache.doubt(&key, Instant::now());
+        if let Err(error) = outcome {
+            tracing::warn!(?key, error = ?error.message, "this fragment is not needed any more, and was not deleted");
+        }
+    }
+}
