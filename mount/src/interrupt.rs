@@ -2,7 +2,8 @@
 //!
 //! The kernel interrupts a call for any signal with a handler, and does not restart it. But programs do not expect `EINTR`
 //! from a file: git's progress timer would fail a clone. And FUSE never interrupts `close`. So the mount looks at the
-//! caller's pending signals, and gives up only for those that ask a program to end.
+//! caller's pending signals, and gives up only for one that ends it. A program with a handler goes on, and SQLite would
+//! report an I/O error.
 
 use std::time::{Duration, Instant};
 
@@ -35,7 +36,7 @@ fn is_terminating(status: &str) -> Option<bool> {
         let digits = status.lines().find_map(|line| line.strip_prefix(name))?;
         u64::from_str_radix(digits.trim(), 16).ok()
     };
-    let pending = (set("SigPnd:")? | set("ShdPnd:")?) & !set("SigBlk:")?;
+    let pending = (set("SigPnd:")? | set("ShdPnd:")?) & !(set("SigBlk:")? | set("SigCgt:")?);
     Some(TERMINATING.iter().any(|signal| pending & (1 << (signal - 1)) != 0))
 }
 
@@ -45,14 +46,16 @@ mod tests {
 
     #[test]
     fn only_unblocked_signals_that_end_a_program_interrupt() {
+        let hangup = 1;
         let status = |own: u64, shared: u64, blocked: u64| {
             is_terminating(&format!(
-                "Name:\tgit\nSigPnd:\t{own:016x}\nShdPnd:\t{shared:016x}\nSigBlk:\t{blocked:016x}\n"
+                "Name:\tgit\nSigPnd:\t{own:016x}\nShdPnd:\t{shared:016x}\nSigBlk:\t{blocked:016x}\nSigCgt:\t{hangup:016x}\n"
             ))
         };
         let (interrupt, kill, alarm) = (1 << 1, 1 << 8, 1 << 13);
         assert_eq!([status(kill, 0, 0), status(0, interrupt, 0)], [Some(true); 2]);
         assert_eq!([status(0, alarm, 0), status(0, interrupt, interrupt)], [Some(false); 2]);
+        assert_eq!(status(0, hangup, 0), Some(false), "it has a handler");
         assert_eq!(is_terminating("Name:\tgit\n"), None);
     }
 }

@@ -39,6 +39,9 @@ impl FileSystem {
         self.recognize_commit(number, &mut state).await;
         check_not_interrupted()?;
         if let Some(size) = change.size {
+            if handle == 0 {
+                self.check_may_write(&self.path(number)?).await?;
+            }
             if handle == 0 && state.draft.is_none() {
                 self.pin_current(number, &mut state, 0).await?;
             }
@@ -50,7 +53,13 @@ impl FileSystem {
         if old.kind == Kind::Directory {
             old.mtime_ns = self.tree().cache.modified_ns(&path).unwrap_or(old.mtime_ns);
         }
-        let (uid, gid) = self.stored_owner(change.uid, change.gid);
+        // `tar` and `cp -p` give each file the owner that it is shown with.
+        let shown = self.stat(&mut self.tree(), number)?;
+        let is_news = |id: &u32, shown: u32| self.options.allow_other || *id != shown;
+        let (uid, gid) = self.stored_owner(
+            change.uid.filter(|uid| is_news(uid, shown.uid)),
+            change.gid.filter(|gid| is_news(gid, shown.gid)),
+        );
         let new = Attr {
             mode: change.mode.map_or(old.mode, |mode| mode & old.kind.mode_bits()),
             uid: uid.or(old.uid),
@@ -80,9 +89,14 @@ impl FileSystem {
         self.stat(&mut self.tree(), number)
     }
 
+    /// Whether stored owners are shown and can be changed. A user who is not root would be locked out of those of others.
+    pub(super) fn has_owners(&self) -> bool {
+        self.options.allow_other || self.owner.0 == 0
+    }
+
     /// Those of an owner and a group that this mount stores.
     pub(super) fn stored_owner(&self, uid: Option<u32>, gid: Option<u32>) -> (Option<u32>, Option<u32>) {
-        let stores = |given: Option<u32>| self.options.allow_other && given.is_none();
+        let stores = |given: Option<u32>| self.has_owners() && given.is_none();
         (uid.filter(|_| stores(self.options.uid)), gid.filter(|_| stores(self.options.gid)))
     }
 

@@ -2,7 +2,7 @@
 //! key. After any other failure the draft stays in the spool, synced, and is retried.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use metrics::counter;
 
 use super::superseded::{may_be_superseded, superseded};
-use super::{BACKOFF, FileState, FileSystem, timed_out, within};
+use super::{BACKOFF, FileState, FileSystem, lock, timed_out, within};
 use crate::attr::now_ns;
 use crate::cache::Node;
 use crate::draft::{Draft, Journal};
@@ -27,6 +27,8 @@ use crate::telemetry::{COMMITS, CONFLICTS, UPLOADED_BYTES};
 const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
 /// How long the SDK tries before it reports an outage.
 const SDK_PATIENCE: Duration = Duration::from_secs(30);
+/// After a refusal to drop a version. The key can be replaced by one that may.
+const DROP_BACKOFF: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Patience {
@@ -359,12 +361,12 @@ impl FileSystem {
 
     /// Old versions count in full for quotas. If this fails, the version goes after the bucket's keep time.
     pub(super) fn drop_version(&self, object: Arc<Object>) {
-        let (store, may_drop) = (Arc::clone(&self.store), Arc::clone(&self.may_drop));
-        if may_drop.load(Ordering::Relaxed) {
+        let (store, refused) = (Arc::clone(&self.store), Arc::clone(&self.drop_refused));
+        if lock(&self.drop_refused).is_none_or(|at| at.elapsed() > DROP_BACKOFF) {
             tokio::spawn(async move {
                 let outcome = store.mutate(Mutation::Drop { object: &object }).await;
                 if outcome.is_err_and(|error| error.code == ErrorCode::PermissionDenied) {
-                    may_drop.store(false, Ordering::Relaxed);
+                    *lock(&refused) = Some(Instant::now());
                 }
             });
         }

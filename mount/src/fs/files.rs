@@ -107,10 +107,11 @@ impl FileSystem {
     /// `ESTALE` if the inode has another version, or has lost the name. The kernel then looks the name up again.
     pub async fn open(&self, number: u64, access: Access, thread: u32) -> Result<u64> {
         let writes = access != Access::Read;
+        let path = self.path(number)?;
         if writes {
             self.check_writable()?;
+            self.check_may_write(&path).await?;
         }
-        let path = self.path(number)?;
         let _moves = self.moves.read().await;
         let mut state = self.state(number).await?;
         if state.is_partial {

@@ -119,6 +119,10 @@ impl FileSystem {
     /// The cluster has all of the file, or it is deleted. If this fails, the fragment stays.
     pub(super) async fn remove_fragment(&self, state: &mut FileState) {
         let Some(StagedFragment { key, object: Some(object) }) = state.staged.take() else { return };
+        // A salvaged draft has zeros for what the fragment has.
+        if state.is_partial {
+            return;
+        }
         let delete = Mutation::Delete { key: &key, if_version: object.version };
         let outcome = self.patiently(|| self.store.mutate(delete)).await;
         self.tree().cache.doubt(&key, Instant::now());

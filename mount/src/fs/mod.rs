@@ -14,10 +14,11 @@ mod lookup;
 mod names;
 mod rename;
 mod retry;
+mod rights;
 mod superseded;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -96,13 +97,15 @@ pub(crate) struct FileSystem {
     stale_opens: Mutex<HashMap<u32, files::StaleOpen>>,
     /// The folders whose share links may have to end, and how often each was checked.
     pending_links: Mutex<BTreeMap<String, u32>>,
+    /// When a write was last found to be allowed, by directory.
+    writable: Mutex<HashMap<String, Instant>>,
     usage: Mutex<Option<(Instant, Usage)>>,
     next_handle: AtomicU64,
     buffers: Semaphore,
     /// Ends the commits that are under way.
     abandon: Notify,
-    /// False once the cluster has refused to drop a version. Each refusal is a line in the audit log.
-    may_drop: Arc<AtomicBool>,
+    /// When the cluster has last refused to drop a version. Each refusal is a line in the audit log.
+    drop_refused: Arc<Mutex<Option<Instant>>>,
     invalidations: SyncSender<Invalidation>,
 }
 
@@ -125,11 +128,12 @@ impl FileSystem {
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
             pending_links: Mutex::default(),
+            writable: Mutex::default(),
             usage: Mutex::default(),
             next_handle: AtomicU64::new(1),
             buffers: Semaphore::new(CHUNK_BUFFERS),
             abandon: Notify::new(),
-            may_drop: Arc::new(AtomicBool::new(true)),
+            drop_refused: Arc::default(),
             invalidations,
         }
     }
@@ -229,8 +233,8 @@ impl FileSystem {
         if self.options.gid.is_some() {
             attr.mode |= (attr.mode & 0o700) >> 3;
         }
-        let shown =
-            |given: Option<u32>, stored: Option<u32>| given.or(stored.filter(|_| self.options.allow_other));
+
+        let shown = |given: Option<u32>, stored: Option<u32>| given.or(stored.filter(|_| self.has_owners()));
         Ok(Stat {
             number,
             attr,

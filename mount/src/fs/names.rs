@@ -17,9 +17,11 @@ use crate::cache::Node;
 use crate::draft::Record;
 use crate::error::{Errno, Result, is_transient};
 use crate::path;
-use crate::store::{Committed, Content, Labels, Mutation};
+use crate::store::{Committed, Content, Labels, Mutation, Object};
 
 const SETGID: u32 = 0o2000;
+/// `rmdir` logs the hidden keys among so many.
+const KEYS_TO_NAME: usize = 10;
 
 /// The mode of a new inode, and who makes it.
 #[derive(Clone, Copy)]
@@ -45,6 +47,7 @@ impl FileSystem {
         let (stat, is_permanent) = if is_exclusive {
             self.put_node(&path, attr, Bytes::new()).await?
         } else {
+            self.check_may_write(&path).await?;
             // The kernel has a miss that may be a minute old. Otherwise the whole write would end as a conflict copy.
             if self.patiently(|| self.store.stat(&path)).await?.is_some() {
                 self.tree().cache.doubt(&path, Instant::now());
@@ -129,8 +132,23 @@ impl FileSystem {
         let _moves = self.moves.read().await;
         let path = self.child(parent, name)?;
         let (marker, has_drafts) = (path::prefix(&path), !self.tree().inodes.dirty_below(&path).is_empty());
-        let keys = self.first_keys(&marker, 2).await?;
-        if has_drafts || keys.iter().any(|(key, _)| *key != marker) {
+        let keys = self.first_keys(&marker, KEYS_TO_NAME).await?;
+        // An object with content whose key ends with a slash is no marker.
+        let is_content = |(key, object): &&(String, Option<Object>)| {
+            *key != marker || object.as_ref().is_some_and(|object| object.size > 0)
+        };
+        let content: Vec<_> = keys.iter().filter(is_content).map(|(key, _)| key).collect();
+        if has_drafts || !content.is_empty() {
+            let is_hidden = |key: &&String| {
+                !key.strip_prefix(&marker)
+                    .is_some_and(|rest| path::is_name(rest.strip_suffix('/').unwrap_or(rest)))
+            };
+            for key in content.into_iter().filter(is_hidden) {
+                tracing::warn!(
+                    key = ?format!("{}{key}", self.key_prefix),
+                    "the folder is not empty: it cannot show this key or prefix, which `dfsctl rm` deletes"
+                );
+            }
             return Err(Errno(libc::ENOTEMPTY));
         }
         let deleted = match keys.first() {
@@ -275,7 +293,11 @@ impl FileSystem {
         let parent = self.stat(&mut self.tree(), parent)?;
         let inherits = parent.attr.mode & SETGID != 0;
         let mode = if inherits && kind == Kind::Directory { new.mode | SETGID } else { new.mode };
-        let (uid, gid) = self.stored_owner(Some(new.uid), Some(if inherits { parent.gid } else { new.gid }));
+        let (uid, gid) = if self.options.allow_other {
+            self.stored_owner(Some(new.uid), Some(if inherits { parent.gid } else { new.gid }))
+        } else {
+            (None, None)
+        };
         Ok(Attr { uid, gid, ..Attr::new(kind, mode, now_ns()) })
     }
 }

@@ -6,7 +6,7 @@ use dfs_client::ErrorCode;
 
 use super::{LONG, Model, Mounted, NEW};
 use crate::error::Errno;
-use crate::fs::{Access, finish_interrupted};
+use crate::fs::{Access, AttrChange, finish_interrupted};
 use crate::inodes::ROOT;
 use crate::spool::{Identity, Spool};
 use crate::store::Labels;
@@ -214,4 +214,22 @@ async fn only_the_named_files_are_discarded_and_not_under_a_mount() {
     drop(mount.fs);
     crate::discard_spool(folder, &files[..1]).unwrap();
     assert_eq!(pending(), files[1..]);
+}
+
+/// `echo oops > conf` succeeded, and was committed once the user had the right.
+#[tokio::test]
+async fn a_user_who_may_not_write_is_refused_before_anything_is_spooled() {
+    const EACCES: Option<Errno> = Some(Errno(libc::EACCES));
+    let model = Model::new();
+    model.put("conf", b"kept", &Labels::default());
+    model.state().is_read_only = true;
+    let mount = Mounted::new(&model).await;
+    assert_eq!(mount.open("conf", Access::Truncate).await.err(), EACCES);
+    assert_eq!(mount.create("new", false).await.err(), EACCES);
+    let truncate = AttrChange { size: Some(0), ..AttrChange::default() };
+    assert_eq!(mount.fs.setattr(mount.find("conf").await.unwrap(), 0, truncate).await.err(), EACCES);
+    assert!(mount.fs.pending().is_empty());
+    assert_eq!(mount.read(mount.open("conf", Access::Read).await.unwrap()).await, b"kept");
+    model.state().is_read_only = false;
+    mount.put("new", b"1").await.unwrap();
 }

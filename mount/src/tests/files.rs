@@ -129,3 +129,17 @@ async fn another_mount_sees_a_symlink() {
     assert_eq!(link.attr.kind, Kind::Symlink);
     assert_eq!(other.fs.readlink(link.number).await.unwrap(), "../target");
 }
+
+#[tokio::test]
+async fn a_mount_of_root_keeps_a_chown_without_allow_other() {
+    let (model, user) = (Model::new(), rustix::process::geteuid());
+    let mount = Mounted::new(&model).await;
+    mount.put("f", b"1").await.unwrap();
+    let (number, changes) = (mount.find("f").await.unwrap(), model.changes().len());
+    let chown = |uid| mount.fs.setattr(number, 0, AttrChange { uid: Some(uid), ..AttrChange::default() });
+    chown(user.as_raw()).await.unwrap();
+    assert_eq!(model.changes().len(), changes);
+    chown(4321).await.unwrap();
+    let shown = Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().uid;
+    assert_eq!(shown, if user.is_root() { 4321 } else { user.as_raw() });
+}

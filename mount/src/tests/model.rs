@@ -31,6 +31,8 @@ pub struct State {
     pub lacks_trash: bool,
     /// A pin reads its version only while that is current.
     pub has_expired_tokens: bool,
+    /// No upload begins.
+    pub is_read_only: bool,
     /// Each mutation fails with this.
     pub refusal: Option<ErrorCode>,
     /// The next mutation is applied, and its response is lost.
@@ -265,6 +267,9 @@ impl Store for Model {
     }
 
     async fn upload(&self, key: &str, _: u64) -> StoreResult<Box<dyn Upload>> {
+        if self.state().is_read_only {
+            return fail(ErrorCode::PermissionDenied);
+        }
         Ok(self.begin(key, Vec::new()))
     }
 

@@ -105,3 +105,11 @@ async fn a_folder_moves_with_its_open_files_or_gives_exdev() {
     assert_eq!(mount.fs.rename((ROOT, "b"), (ROOT, "c"), true).await, Err(Errno(libc::EXDEV)));
     assert_eq!(model.state().ended_links, ["a/"]);
 }
+
+#[tokio::test]
+async fn rmdir_spares_an_object_with_content_whose_key_ends_with_a_slash() {
+    let model = Model::new();
+    model.put("x/", b"content", &Labels::default());
+    assert_eq!(Mounted::new(&model).await.fs.rmdir(ROOT, "x").await, Err(Errno(libc::ENOTEMPTY)));
+    assert_eq!(model.content("x/"), b"content");
+}
