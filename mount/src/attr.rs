@@ -79,6 +79,11 @@ impl Attr {
         }
     }
 
+    /// The ctime is not stored, so it does not count.
+    pub fn differs_from(&self, other: &Self) -> bool {
+        *self != Self { ctime_ns: self.ctime_ns, ..*other }
+    }
+
     /// `labels` with these attributes.
     pub fn label(&self, labels: &Labels) -> Labels {
         let mut labels = labels.clone();

@@ -119,6 +119,14 @@ impl Journal {
         self.base.as_ref().filter(|base| is_untouched && base.size == self.size && self.size > 0)
     }
 
+    /// The version that the commit replaces, if the file begins with all of its bytes.
+    pub fn appends_to(&self) -> Option<&Object> {
+        let is_kept = self.size > 0 && self.extents.within(0, self.inherited).next().is_none();
+        self.base
+            .as_ref()
+            .filter(|base| is_kept && base.version == self.if_version && base.size == self.inherited)
+    }
+
     /// `at`: where the record's line ends.
     fn apply(&mut self, record: Record, at: u64) {
         self.length = at;

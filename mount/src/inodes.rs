@@ -1,7 +1,7 @@
-//! The inodes that the kernel knows, or that are open or dirty. Numbers are never used again.
+//! The inodes that the kernel knows, or that are open or dirty. A number is a hash of the first path, so it survives a remount.
 //!
-//! An inode has one page cache. So its content changes only through this mount: a version that another writer has made
-//! gets a new inode, and the old one is detached from its path.
+//! An inode has one page cache. So it takes another writer's version in place only if no handle has it open, or if that version
+//! only appends. Otherwise the path gets a new inode, and the old one is detached from it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -9,15 +9,18 @@ use std::time::Instant;
 
 use tokio::sync::Mutex;
 
-use crate::attr::{Attr, Kind};
+use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::{Node, Sighting};
 use crate::error::{Errno, Result};
 use crate::fs::FileState;
+use crate::lineage;
 use crate::options::MountOptions;
 use crate::path;
 use crate::store::Object;
 
 pub(crate) const ROOT: u64 = 1;
+/// JavaScript compares inode numbers as doubles.
+const NUMBER_BITS: u32 = 53;
 
 pub(crate) struct Inode {
     pub path: String,
@@ -30,7 +33,35 @@ pub(crate) struct Inode {
     pub opens: u32,
     /// It was deleted or replaced through this mount, so what is written to it is not kept.
     pub is_removed: bool,
+    /// Its path may have a newer version or other attributes.
+    pub is_outdated: bool,
+    /// The kernel may have pages or the size of an earlier version.
+    pub has_stale_pages: bool,
     pub state: Arc<Mutex<FileState>>,
+}
+
+impl Inode {
+    /// Takes what a path has now, in place: other attributes, or another version. It must have no draft.
+    pub fn update(
+        &mut self,
+        state: &mut FileState,
+        object: &Arc<Object>,
+        position: u64,
+        options: &MountOptions,
+    ) {
+        let attr = Attr::of_file(object, options);
+        if object.version != self.version {
+            let is_same =
+                state.base().is_some_and(|base| base.size == object.size && lineage::extends(object, base));
+            self.has_stale_pages |= !is_same;
+            (self.attr, self.version) = (attr, object.version);
+            state.replace_base(Arc::clone(object));
+        } else if position >= self.position && attr.kind == self.attr.kind && attr.differs_from(&self.attr) {
+            self.attr = Attr { ctime_ns: now_ns(), ..attr };
+            state.replace_metadata(object);
+        }
+        (self.position, self.is_outdated) = (self.position.max(position).max(object.version), false);
+    }
 }
 
 /// About an inode with a draft to commit.
@@ -47,15 +78,17 @@ pub(crate) struct Inodes {
     by_number: HashMap<u64, Inode>,
     by_path: BTreeMap<String, u64>,
     pub dirty: BTreeMap<u64, Backlog>,
-    next: u64,
+    /// The address of the mount, which is part of each hash.
+    source: String,
+    collisions: u64,
     /// Of directories without a marker.
     implicit: Attr,
 }
 
 impl Inodes {
-    pub fn new(implicit: Attr) -> Self {
+    pub fn new(source: String, implicit: Attr) -> Self {
         let (by_number, by_path, dirty) = Default::default();
-        let mut inodes = Self { by_number, by_path, dirty, next: ROOT, implicit };
+        let mut inodes = Self { by_number, by_path, dirty, source, collisions: 0, implicit };
         inodes.insert("", implicit, None, 0);
         inodes
     }
@@ -66,6 +99,11 @@ impl Inodes {
 
     pub fn at(&self, path: &str) -> Option<u64> {
         self.by_path.get(path).copied()
+    }
+
+    /// Whether its path leads to it.
+    pub fn is_attached(&self, number: u64) -> bool {
+        self.by_number.get(&number).is_some_and(|inode| self.at(&inode.path) == Some(number))
     }
 
     /// The inodes inside a directory, at any depth.
@@ -88,8 +126,7 @@ impl Inodes {
 
     /// Gives the path a new inode.
     pub fn insert(&mut self, path: &str, attr: Attr, object: Option<Arc<Object>>, position: u64) -> u64 {
-        let number = self.next;
-        self.next += 1;
+        let number = if path.is_empty() { ROOT } else { self.free_number(path) };
         let inode = Inode {
             path: path.to_owned(),
             attr,
@@ -98,6 +135,8 @@ impl Inodes {
             lookups: 0,
             opens: 0,
             is_removed: false,
+            is_outdated: false,
+            has_stale_pages: false,
             state: Arc::new(Mutex::new(FileState::of(object))),
         };
         self.by_number.insert(number, inode);
@@ -116,19 +155,36 @@ impl Inodes {
         if let Some(number) = self.at(path)
             && let Some(inode) = self.by_number.get_mut(&number)
         {
-            let is_busy = self.dirty.contains_key(&number) || inode.state.try_lock().is_err();
+            let state =
+                Arc::clone(&inode.state).try_lock_owned().ok().filter(|_| !self.dirty.contains_key(&number));
+            let Some(mut state) = state.filter(|_| inode.position <= seen.position) else {
+                return Some(number);
+            };
             let is_directory = inode.attr.kind == Kind::Directory;
+            let are_files =
+                |object| inode.attr.kind == Kind::File && Attr::of_file(object, options).kind == Kind::File;
             match node {
-                _ if is_busy || inode.position > seen.position => return Some(number),
-                Node::File(object) if !is_directory && object.version == inode.version => {
+                Node::File(object)
+                    if (!is_directory && object.version == inode.version)
+                        || (inode.opens == 0 && are_files(object)) =>
+                {
+                    inode.update(&mut state, object, seen.position, options);
+                    return Some(number);
+                }
+                // An open file needs the pin of a version before it lets go of its own.
+                Node::File(object)
+                    if are_files(object)
+                        && state.base().is_some_and(|base| lineage::extends(object, base)) =>
+                {
+                    inode.is_outdated = true;
                     return Some(number);
                 }
                 Node::Prefix if is_directory => return Some(number),
                 Node::Directory(marker) if is_directory => {
-                    let version = marker.as_ref().map_or(0, |marker| marker.version);
-                    if version != inode.version {
-                        (inode.attr, inode.version, inode.position) =
-                            (attr_of(marker), version, seen.position);
+                    let (version, attr) =
+                        (marker.as_ref().map_or(0, |marker| marker.version), attr_of(marker));
+                    if version != inode.version || attr.differs_from(&inode.attr) {
+                        (inode.attr, inode.version, inode.position) = (attr, version, seen.position);
                     }
                     return Some(number);
                 }
@@ -168,6 +224,27 @@ impl Inodes {
         if number != ROOT && inode.lookups == 0 && inode.opens == 0 && !self.dirty.contains_key(&number) {
             self.detach(number);
             self.by_number.remove(&number);
+        }
+    }
+
+    /// Another live inode has the path's number if it was renamed or detached.
+    fn free_number(&mut self, path: &str) -> u64 {
+        let mut salt = 0_u64;
+        loop {
+            let mut bytes = [0; 8];
+            let mut hasher = blake3::Hasher::new();
+            hasher
+                .update(&salt.to_le_bytes())
+                .update(self.source.as_bytes())
+                .update(b"/")
+                .update(path.as_bytes());
+            hasher.finalize_xof().fill(&mut bytes);
+            let number = u64::from_le_bytes(bytes) >> (u64::BITS - NUMBER_BITS);
+            if number > ROOT && !self.by_number.contains_key(&number) {
+                return number;
+            }
+            self.collisions += 1;
+            salt = self.collisions;
         }
     }
 

@@ -6,7 +6,7 @@ use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use dfs_client::Client;
@@ -181,9 +181,10 @@ fn connect(
     let labels = options.selinux.iter().flat_map(|option| option.split(','));
     config.mount_options.extend(labels.map(|part| MountOption::CUSTOM(part.to_owned())));
     let callers = Arc::new(Callers::new(matches!(target, MountTarget::Path(_)) || options.shares_pids));
-    let adapter = Adapter { callers: Arc::clone(&callers), fs };
+    let notifier = Arc::new(OnceLock::new());
+    let adapter = Adapter { callers: Arc::clone(&callers), notifier: Arc::clone(&notifier), fs };
     let adapter = AsyncAdapter::with_runtime(adapter, runtime);
-    match target {
+    let session = match target {
         MountTarget::Path(path) => Session::new(adapter, &path, &config).inspect(|_| callers.mounted_at(&path)).map_err(|error| {
             MountError::Local(format!(
                 "cannot mount at {}: {}. A mount needs /dev/fuse. Without root it also needs fusermount3 (package fuse3), \
@@ -194,7 +195,9 @@ fn connect(
         }),
         MountTarget::Descriptor(descriptor) => Session::from_fd(adapter, descriptor, acl, config)
             .map_err(|error| MountError::Local(format!("the descriptor is not a fresh mount of /dev/fuse: {error}"))),
-    }
+    }?;
+    let _ = notifier.set(session.notifier());
+    Ok(session)
 }
 
 /// Clears a dead mount of ours, and returns the real path of the mount point.

@@ -14,8 +14,12 @@ use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::Node;
 use crate::error::{Errno, Result};
 use crate::inodes::ROOT;
+use crate::lineage;
 use crate::path;
 use crate::store::{Committed, Labels, Mutation, Object};
+
+/// So often a change is repeated on a version that another client has just made.
+const MAX_RACES: usize = 16;
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct AttrChange {
@@ -30,6 +34,23 @@ impl FileSystem {
     /// `handle` is 0 for a call by path.
     pub async fn setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {
         self.check_writable()?;
+        for _ in 0..MAX_RACES {
+            match self.try_setattr(number, handle, change).await {
+                // The kernel does not repeat a call on a descriptor, and `touch` makes one.
+                Err(Errno(libc::ESTALE)) if change.size.is_none() && self.refresh_open(number).await => {}
+                outcome => return outcome,
+            }
+        }
+        Err(Errno(libc::ESTALE))
+    }
+
+    async fn refresh_open(&self, number: u64) -> bool {
+        let Ok(mut state) = self.state(number).await else { return false };
+        let is_open = self.tree().inodes.get(number).is_ok_and(|inode| inode.opens > 0);
+        is_open && self.refresh(number, &mut state).await
+    }
+
+    async fn try_setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {
         if self.attr(number)?.kind == Kind::Directory {
             // An inode from a listing does not have its marker's attributes yet.
             self.getattr(number).await?;
@@ -43,7 +64,8 @@ impl FileSystem {
                 self.check_may_write(&self.path(number)?).await?;
             }
             if handle == 0 && state.draft.is_none() {
-                self.pin_current(number, &mut state, 0).await?;
+                let first_try = self.first_try(&self.path(number)?, 0);
+                self.pin_current(number, &mut state, 0, first_try).await?;
             }
             self.resize(number, &mut state, handle, size).await?;
         }
@@ -102,7 +124,10 @@ impl FileSystem {
 
     async fn relabel_file(&self, number: u64, key: &str, state: &mut FileState, attr: Attr) -> Result<()> {
         let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
-        let labels = attr.label(&base.labels);
+        let mut labels = attr.label(&base.labels);
+        if base.size > 0 {
+            lineage::mark(&mut labels, &base);
+        }
         let copy = Mutation::Copy { from: &base, key, labels: &labels, if_version: base.version };
         let committed = match self.mutate(copy).await? {
             Ok(committed) => committed,
@@ -116,7 +141,10 @@ impl FileSystem {
                 match self.patiently(|| self.store.stat(key)).await? {
                     Some(there) if there.is(&base) => return Err(error.into()),
                     Some(there) if is_own(&there) => Committed::found(there),
-                    _ => return Err(self.stale(number, key)),
+                    _ => {
+                        self.tree().cache.doubt(key, Instant::now());
+                        return Err(Errno(libc::ESTALE));
+                    }
                 }
             }
         };

@@ -8,20 +8,21 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use dfs_client::ErrorCode;
 use dfs_client::attributes::outlives_content;
-use dfs_client::conflict::conflict_key;
+
 use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use metrics::counter;
 
+use super::conflicts::needless;
 use super::superseded::{may_be_superseded, superseded};
 use super::{BACKOFF, FileState, FileSystem, lock, timed_out, within};
 use crate::attr::now_ns;
 use crate::cache::Node;
 use crate::draft::{Draft, Journal};
-use crate::error::{Errno, Result, is_transient, of_spool};
+use crate::error::{Errno, Result, is_transient};
 use crate::layout;
-use crate::path;
+use crate::lineage;
 use crate::store::{Committed, Content, Edit, Labels, Mutation, Object, StoreResult, Upload};
-use crate::telemetry::{COMMITS, CONFLICTS, UPLOADED_BYTES};
+use crate::telemetry::{COMMITS, UPLOADED_BYTES};
 
 /// For a step of a commit that no caller waits for. The SDK gives up much earlier if nothing moves.
 const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
@@ -93,8 +94,16 @@ impl FileSystem {
             self.tree().inodes.get(number).map(|inode| (inode.attr, inode.is_removed))?;
         let Some(draft) = state.draft.as_mut().filter(|_| !is_removed) else { return Ok(()) };
         let mut labels = attr.label(&draft.journal.labels);
-        if draft.journal.copy_of().is_none() {
-            labels.metadata.retain(|name, _| outlives_content(name));
+        // A retry sends the same labels, by which it knows its own commit.
+        if !draft.journal.is_closed() {
+            if draft.journal.copy_of().is_none() {
+                labels.metadata.retain(|name, _| outlives_content(name));
+            }
+            lineage::unmark(&mut labels);
+            // Each file that is written after an exclusive creation would have the mark.
+            if let Some(base) = draft.journal.appends_to().filter(|base| base.size > 0 || !state.has_edits) {
+                lineage::mark(&mut labels, base);
+            }
         }
         if let Err(error) = draft.close(&labels) {
             // On a full disk, the commit is the way out.
@@ -106,6 +115,10 @@ impl FileSystem {
             outcome = self.publish(number, state, patience, Destination::File) => outcome,
             () = self.abandon.notified() => Err(timed_out()),
         };
+        if outcome.as_ref().is_err_and(|error| *error == needless()) {
+            self.discard(number, state);
+            return Ok(());
+        }
         counter!(COMMITS, "result" => if outcome.is_ok() { "ok" } else { "failed" }).increment(1);
         match outcome {
             Ok(published) => self.finish(number, state, published).await,
@@ -152,12 +165,6 @@ impl FileSystem {
             draft.remove();
         }
         self.settle(number);
-    }
-
-    /// A new conflict key.
-    pub(super) fn beside(&self, key: &str) -> String {
-        let beside = Some(conflict_key(key)).filter(|key| self.fits(key));
-        beside.unwrap_or_else(|| conflict_key(path::split(key).1))
     }
 
     pub(super) async fn publish(
@@ -207,7 +214,7 @@ impl FileSystem {
         }
     }
 
-    /// None: the race is lost, and the draft has another key.
+    /// None: the race is lost, and the draft has another target.
     async fn attempt(
         &self,
         number: u64,
@@ -219,7 +226,7 @@ impl FileSystem {
         let (key, needs_base) = (journal.key.clone(), journal.needs_base());
         let pin = if needs_base { self.pin(&key, state).await? } else { None };
         let stream = state.stream.take();
-        let draft = state.draft.as_mut().expect("only drafts are committed");
+        let draft = state.draft.as_ref().expect("only drafts are committed");
         let attempt = Attempt { rewrites, ..Attempt::of(draft, pin.as_ref(), limit) };
         match self.send(attempt, stream).await {
             Err(error) if error.code == ErrorCode::VersionMismatch => {}
@@ -228,27 +235,8 @@ impl FileSystem {
         if let Some(own) = self.find_own(attempt).await? {
             return Ok(Some((Committed::found(own), None)));
         }
-        let copy = self.beside(&key);
-        draft.retarget(&copy, 0).map_err(of_spool)?;
-        tracing::warn!(
-            ?key,
-            ?copy,
-            "another writer has changed the file: this content is saved as a conflict copy"
-        );
-        self.follow_copy(number, state, &key, &copy);
+        self.resolve_race(number, state).await?;
         Ok(None)
-    }
-
-    /// The inode follows its draft to a conflict key, so that later writes go to the copy too.
-    pub(super) fn follow_copy(&self, number: u64, state: &mut FileState, key: &str, copy: &str) {
-        counter!(CONFLICTS).increment(1);
-        state.interim = None;
-        state.writers.values_mut().for_each(|writer| writer.has_lost = true);
-        let mut tree = self.tree();
-        tree.inodes.rename(number, copy, 0);
-        tree.cache.doubt(key, Instant::now());
-        tree.touch_parent(copy);
-        self.invalidate(&tree, key);
     }
 
     pub(super) async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {

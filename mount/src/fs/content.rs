@@ -22,8 +22,11 @@ impl FileSystem {
     /// Fewer bytes only at the end of the file.
     pub async fn read(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
         let bytes = match self.read_once(number, offset, length).await {
-            // A commit of this mount may have dropped the version under the read.
-            Err(Errno(libc::ESTALE)) => self.read_once(number, offset, length).await?,
+            // A commit may have dropped the version under the read. That of another mount serves if it only appends.
+            Err(Errno(libc::ESTALE)) => {
+                self.refresh(number, &mut *self.state(number).await?).await;
+                self.read_once(number, offset, length).await?
+            }
             bytes => bytes?,
         };
         counter!(READ_BYTES).increment(bytes.len() as u64);

@@ -2,21 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use dfs_types::limits::MAX_INLINE_BYTES;
 
+use super::FileSystem;
 use super::commit::{Patience, Stream};
 use super::fragments::StagedFragment;
-use super::{FileSystem, lock};
 use crate::attr::Attr;
-use crate::cache::Node;
+
 use crate::draft::Draft;
 use crate::error::{Errno, Result};
 use crate::store::{Content, Object, StoreResult};
-
-/// The kernel repeats an open that got `ESTALE` at once.
-const REOPEN_WITHIN: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(crate) struct FileState {
@@ -91,15 +87,6 @@ pub(crate) enum Access {
     Truncate,
 }
 
-/// The version that an open found in place of its inode's. The kernel repeats an open only once, so the second one takes
-/// this, and does not fail if the file has changed yet again.
-pub(super) struct StaleOpen {
-    path: String,
-    object: Object,
-    content: Arc<dyn Content>,
-    at: Instant,
-}
-
 impl FileSystem {
     /// Pins the current version, and returns a handle.
     ///
@@ -108,6 +95,7 @@ impl FileSystem {
     pub async fn open(&self, number: u64, access: Access, thread: u32) -> Result<u64> {
         let writes = access != Access::Read;
         let path = self.path(number)?;
+        let first_try = self.first_try(&path, thread);
         if writes {
             self.check_writable()?;
             self.check_may_write(&path).await?;
@@ -134,7 +122,7 @@ impl FileSystem {
             return Err(Errno(libc::ESTALE));
         }
         if state.draft.is_none() && !is_removed {
-            self.pin_current(number, &mut state, thread).await?;
+            self.pin_current(number, &mut state, thread, first_try).await?;
         }
         let handle = self.new_handle(writes);
         if access == Access::Truncate {
@@ -153,6 +141,10 @@ impl FileSystem {
 
     /// Each `close` of a descriptor, of which a handle can have many. `is_last` is awaited only if there is something to commit.
     pub async fn flush(&self, number: u64, handle: u64, is_last: impl Future<Output = bool>) -> Result<()> {
+        if let Ok(inode) = self.tree().inodes.get(number) {
+            // The kernel has finished this open, and so has dropped the pages.
+            inode.has_stale_pages &= inode.opens > 1;
+        }
         if !writes(handle) {
             return Ok(());
         }
@@ -240,45 +232,6 @@ impl FileSystem {
             self.hold(number, state).await;
             state.pin = state.pin.take().or(old);
         }
-    }
-
-    /// Another writer has changed the inode's path.
-    pub(super) fn stale(&self, number: u64, path: &str) -> Errno {
-        let mut tree = self.tree();
-        tree.inodes.detach(number);
-        tree.cache.doubt(path, Instant::now());
-        Errno(libc::ESTALE)
-    }
-
-    pub(super) async fn pin_current(&self, number: u64, state: &mut FileState, thread: u32) -> Result<()> {
-        let (path, position) = (self.path(number)?, self.tree().cache.position);
-        let base = state.base.clone().unwrap_or_default();
-        let first_try = lock(&self.stale_opens).remove(&thread);
-        let first_try = first_try.filter(|open| open.path == path && open.at.elapsed() < REOPEN_WITHIN);
-        let is_repeated = first_try.is_some();
-        let found = match first_try.filter(|open| open.object.is(&base)) {
-            Some(open) => Some((open.object, open.content)),
-            None => self.patiently(|| self.store.open(&path)).await?,
-        };
-        let Some((object, content)) = found else { return Err(self.stale(number, &path)) };
-        if object.is(&base) {
-            // Tags change without a new version.
-            (state.base, state.pin) = (Some(Arc::new(object)), Some(content));
-            return Ok(());
-        }
-        if is_repeated && let Ok(content) = self.patiently(|| self.store.open_version(&base)).await {
-            state.pin = Some(content);
-            return Ok(());
-        }
-        {
-            let mut tree = self.tree();
-            tree.inodes.detach(number);
-            tree.record(&path, Node::File(Arc::new(object.clone())), position);
-        }
-        let mut stale_opens = lock(&self.stale_opens);
-        stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
-        stale_opens.insert(thread, StaleOpen { path, object, content, at: Instant::now() });
-        Err(Errno(libc::ESTALE))
     }
 
     pub(super) fn attr(&self, number: u64) -> Result<Attr> {

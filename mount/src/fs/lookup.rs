@@ -32,6 +32,12 @@ pub(crate) struct DirEntry {
 
 impl FileSystem {
     pub async fn lookup(&self, parent: u64, name: &str) -> Result<Stat> {
+        let stat = self.find(parent, name).await?;
+        self.refresh_if_outdated(stat.number).await;
+        self.stat(&mut self.tree(), stat.number)
+    }
+
+    async fn find(&self, parent: u64, name: &str) -> Result<Stat> {
         loop {
             let path = self.child(parent, name)?;
             let seen = self.resolve(&path).await?;
@@ -44,14 +50,15 @@ impl FileSystem {
         }
     }
 
-    /// A file keeps the attributes of its version. A newer one is found by the next lookup.
     pub async fn getattr(&self, number: u64) -> Result<Stat> {
         let (path, is_directory) = {
             let mut tree = self.tree();
             let inode = tree.inodes.get(number)?;
             (inode.path.clone(), inode.attr.kind == Kind::Directory && !inode.is_removed)
         };
-        if is_directory && number != ROOT {
+        if !is_directory {
+            self.refresh_if_outdated(number).await;
+        } else if number != ROOT {
             let seen = self.resolve(&path).await?;
             let mut tree = self.tree();
             if seen.node.is_directory() && tree.inodes.at(&path) == Some(number) {

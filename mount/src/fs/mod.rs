@@ -6,6 +6,7 @@
 mod attributes;
 mod calls;
 mod commit;
+mod conflicts;
 mod content;
 mod files;
 mod fragments;
@@ -16,6 +17,7 @@ mod rename;
 mod retry;
 mod rights;
 mod superseded;
+mod versions;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -94,7 +96,7 @@ pub(crate) struct FileSystem {
     /// By handle.
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread.
-    stale_opens: Mutex<HashMap<u32, files::StaleOpen>>,
+    stale_opens: Mutex<HashMap<u32, versions::StaleOpen>>,
     /// The folders whose share links may have to end, and how often each was checked.
     pending_links: Mutex<BTreeMap<String, u32>>,
     /// When a write was last found to be allowed, by directory.
@@ -116,7 +118,7 @@ impl FileSystem {
         spool: Arc<Spool>,
         invalidations: SyncSender<Invalidation>,
     ) -> Self {
-        let inodes = Inodes::new(Attr::new(Kind::Directory, options.dir_mode, now_ns()));
+        let inodes = Inodes::new(options.source(), Attr::new(Kind::Directory, options.dir_mode, now_ns()));
         Self {
             key_prefix: options.key_prefix(),
             options,
@@ -146,6 +148,9 @@ impl FileSystem {
                 let Some(number) = tree.inodes.at(&path) else { continue };
                 // To invalidate a directory would cut off the processes that work in it. Its entry expires within a second.
                 let is_file = tree.inodes.get(number).is_ok_and(|inode| inode.attr.kind != Kind::Directory);
+                if let Ok(inode) = tree.inodes.get(number) {
+                    inode.is_outdated = is_file;
+                }
                 if is_file && !tree.inodes.dirty.contains_key(&number) {
                     self.invalidate(&tree, &path);
                 }

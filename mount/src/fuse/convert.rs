@@ -25,9 +25,11 @@ pub(super) fn new_node(mode: Mode, owner: &Owner) -> NewNode {
     NewNode { mode: mode.bits().into(), uid: owner.uid, gid: owner.gid }
 }
 
-/// The content of an inode changes only through this kernel, so its pages stay valid.
-pub(super) fn opened(handle: u64) -> OpenResponse {
-    OpenResponse::new(FileHandle(handle), FopenFlags::FOPEN_KEEP_CACHE)
+pub(super) fn opened(handle: u64, keeps_pages: bool) -> OpenResponse {
+    OpenResponse::new(
+        FileHandle(handle),
+        if keeps_pages { FopenFlags::FOPEN_KEEP_CACHE } else { FopenFlags::empty() },
+    )
 }
 
 pub(super) fn entry(stat: &Stat) -> EntryResponse {

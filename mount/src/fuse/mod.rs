@@ -8,7 +8,9 @@ mod convert;
 mod dispatch;
 mod operations;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+
+use fuser::Notifier;
 
 use crate::callers::Callers;
 use crate::fs::FileSystem;
@@ -16,4 +18,6 @@ use crate::fs::FileSystem;
 pub(crate) struct Adapter {
     pub fs: Arc<FileSystem>,
     pub callers: Arc<Callers>,
+    /// Set before the session runs.
+    pub notifier: Arc<OnceLock<Notifier>>,
 }

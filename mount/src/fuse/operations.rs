@@ -162,7 +162,7 @@ impl AsyncFilesystem for Adapter {
         };
         let (stat, handle) = self.run_holding(context, "create", call, holdings).await?;
         self.callers.opened(stat.number, handle, context.pid());
-        Ok((entry(&stat), opened(handle)))
+        Ok((entry(&stat), opened(handle, true)))
     }
 
     async fn unlink(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<()> {
@@ -217,11 +217,17 @@ impl AsyncFilesystem for Adapter {
             fs.open(ino.0, access, thread).await
         };
         let holdings = move |handle: &u64| Holdings { lookups: Vec::new(), handle: Some((ino.0, *handle)) };
-        let handle = self.run_holding(context, "open", call, holdings).await?;
+        let outcome = self.run_holding(context, "open", call, holdings).await;
+        let is_stale = self.fs.has_stale_pages(ino.0);
+        if let Some(notifier) = self.notifier.get().filter(|_| is_stale) {
+            // With a negative offset only the attributes go, for which the kernel takes no lock that a call holds.
+            let _ = notifier.inval_inode(ino, -1, 0);
+        }
+        let handle = outcome?;
         if access != Access::Read {
             self.callers.opened(ino.0, handle, thread);
         }
-        Ok(opened(handle))
+        Ok(opened(handle, !is_stale))
     }
 
     async fn release(

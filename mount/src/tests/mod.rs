@@ -9,6 +9,7 @@ mod model;
 mod names;
 mod random;
 mod superseded;
+mod versions;
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};

@@ -1,0 +1,88 @@
+//! A commit has found another version than it expected. Only a race between two contents ends in a conflict copy.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use dfs_client::conflict::conflict_key;
+use dfs_client::{DfsError, ErrorCode};
+use metrics::counter;
+
+use super::{FileState, FileSystem};
+use crate::attr::Attr;
+use crate::error::of_spool;
+use crate::store::{Object, StoreResult};
+use crate::telemetry::CONFLICTS;
+use crate::{lineage, path};
+
+/// Ends the commit of a draft that has nothing to save. Only [`FileSystem::resolve_race`] decides that.
+pub(super) fn needless() -> DfsError {
+    DfsError::new(ErrorCode::AlreadyExists, "an empty file has lost a race")
+}
+
+impl FileSystem {
+    /// Gives the draft the target for its next attempt.
+    pub(super) async fn resolve_race(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+        let draft = state.draft.as_mut().expect("only drafts are committed");
+        let key = draft.journal.key.clone();
+        // Unknown for the edit of an earlier mount.
+        let expected = match draft.journal.if_version {
+            0 => Some(Arc::default()),
+            version => state.base.clone().filter(|base| base.version == version),
+        };
+        if let Some(expected) = expected {
+            let current = self.patiently(|| self.store.stat(&key)).await?;
+            if let Some(current) = current.filter(|current| self.is_only_touched(&expected, current)) {
+                draft.retarget(&key, current.version).map_err(of_spool)?;
+                if let Ok(inode) = self.tree().inodes.get(number) {
+                    inode.version = current.version;
+                }
+                (state.base, state.interim) = (Some(Arc::new(current)), None);
+                return Ok(());
+            }
+            if expected.size == 0 && draft.journal.size == 0 {
+                self.stale(number, &key);
+                return Err(needless());
+            }
+        }
+        let (copy, mut labels) = (self.beside(&key), draft.journal.labels.clone());
+        lineage::unmark(&mut labels);
+        draft.close(&labels).and_then(|()| draft.retarget(&copy, 0)).map_err(of_spool)?;
+        tracing::warn!(
+            ?key,
+            ?copy,
+            "another writer has changed the file: this content is saved as a conflict copy"
+        );
+        self.follow_copy(number, state, &key, &copy);
+        Ok(())
+    }
+
+    /// A new conflict key.
+    pub(super) fn beside(&self, key: &str) -> String {
+        let beside = Some(conflict_key(key)).filter(|key| self.fits(key));
+        beside.unwrap_or_else(|| conflict_key(path::split(key).1))
+    }
+
+    /// The inode follows its draft to a conflict key, so that later writes go to the copy too.
+    pub(super) fn follow_copy(&self, number: u64, state: &mut FileState, key: &str, copy: &str) {
+        counter!(CONFLICTS).increment(1);
+        state.interim = None;
+        state.writers.values_mut().for_each(|writer| writer.has_lost = true);
+        let mut tree = self.tree();
+        tree.inodes.rename(number, copy, 0);
+        tree.cache.doubt(key, Instant::now());
+        tree.touch_parent(copy);
+        self.invalidate(&tree, key);
+    }
+
+    /// Whether a commit over `current` destroys no more than one over `expected`. An empty version 0 stands for a free name.
+    fn is_only_touched(&self, expected: &Object, current: &Object) -> bool {
+        let access = |object| {
+            let Attr { mode, uid, gid, .. } = Attr::of_file(object, &self.options);
+            (mode, uid, gid)
+        };
+        current.version != expected.version
+            && current.size == expected.size
+            && lineage::extends(current, expected)
+            && (expected.version == 0 || access(current) == access(expected))
+    }
+}
