@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files: Vec<PathBuf> = [
         "common",
         "access",
+        "attributes",
         "audit",
         "backup",
         "backup_status",
@@ -57,6 +58,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".dfs.v1.GatewayHeartbeat.traffic")
         .boxed(".dfs.v1.ErrorDetail.advice")
         .boxed(".dfs.v1.PutS3Key.root_password")
+        // Few writes are edits.
+        .boxed(".dfs.v1.CommitUpload.edit")
+        .boxed(".dfs.v1.PutInline.edit")
+        .boxed(".dfs.v1.CopyFile.edit")
+        .boxed(".dfs.v1.RenameFile.edit")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.
         .client_mod_attribute(".", r#"#[cfg(feature = "grpc")]"#)

@@ -7,18 +7,15 @@ use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, UNIX_EPOCH};
 
+pub use dfs_proto::attributes::{
+    DIRECTORY, GID, MODE, MTIME, NAMES, REGULAR_FILE, SYMLINK, UID, format_time, outlives_content,
+    parse_mode, parse_time,
+};
 use dfs_proto::v1;
+use dfs_types::{DfsError, ErrorCode};
 
-pub const MTIME: &str = "mtime";
-pub const MODE: &str = "mode";
-pub const REGULAR_FILE: u32 = 0o100_000;
-pub const DIRECTORY: u32 = 0o040_000;
-/// The content of such a file is the link's target.
-pub const SYMLINK: u32 = 0o120_000;
 /// What [`directory_mode`] keeps: the permissions and the sticky bit.
 pub const DIRECTORY_MODE_BITS: u32 = 0o1777;
-const FILE_TYPE: u32 = 0o170_000;
-const NANOS: i128 = 1_000_000_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Attributes {
@@ -63,40 +60,11 @@ pub fn directory_mode(marker: &v1::FileInfo) -> Option<u32> {
     parse_mode(marker.user_metadata.get(MODE)?, DIRECTORY).map(|mode| mode & DIRECTORY_MODE_BITS)
 }
 
-/// Whether this entry of the metadata still holds when the content changes. Names with one colon are stored headers, or the
-/// gateway's notes on parts, checksums and keys. Other tools keep a hash of the content.
-pub fn outlives_content(name: &str) -> bool {
-    const HEADERS: [&str; 5] =
-        ["cache-control", "content-disposition", "content-encoding", "content-language", "expires"];
-    const HASHES: [&str; 7] = ["md5", "sha1", "sha256", "sha512", "crc32", "checksum", "s3cmd-attrs"];
-    match name.strip_prefix(':') {
-        Some(header) => header.starts_with(':') || HEADERS.contains(&header),
-        None => !HASHES.iter().any(|hash| name.to_ascii_lowercase().contains(hash)),
-    }
-}
-
-pub fn format_time(unix_ns: i128) -> String {
-    let (sign, ns) = (if unix_ns < 0 { "-" } else { "" }, unix_ns.abs());
-    format!("{sign}{}.{:09}", ns / NANOS, ns % NANOS)
-}
-
-/// In nanoseconds since 1970.
-pub fn parse_time(text: &str) -> Option<i128> {
-    let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let ns = i128::from(format!("{fraction:0<9.9}").parse::<u32>().ok()?);
-    Some(i128::from(seconds.parse::<i64>().ok()?) * NANOS + if text.starts_with('-') { -ns } else { ns })
-}
-
-/// s3fs writes it in decimal. Read as octal, that is not of this `kind`.
-pub fn parse_mode(text: &str, kind: u32) -> Option<u32> {
-    let is_of_kind = |mode: &u32| mode & FILE_TYPE == kind;
-    let octal = u32::from_str_radix(text, 8).ok();
-    let decimal = text.parse::<u32>().ok().filter(is_of_kind);
-    octal
-        .filter(is_of_kind)
-        .or(decimal)
-        .or(octal.filter(|mode| mode & FILE_TYPE == 0))
-        .map(|mode| mode & 0o7777)
+/// Whether this error of [`Client::set_attributes`](crate::Client::set_attributes) means that only a copy of the file onto itself
+/// can make the change: the version is locked, its file type would change, or the cluster is below feature level 11.
+pub fn needs_new_version(error: &DfsError) -> bool {
+    error.code == ErrorCode::Unimplemented
+        || matches!(error.reason().as_str(), "needs_new_version" | "feature_level_too_low")
 }
 
 #[cfg(test)]
@@ -116,7 +84,7 @@ mod tests {
     fn metadata_of_other_tools_is_read_or_ignored() {
         assert_eq!(
             ["12", "12.5", "12.0000000019", "noon"].map(parse_time),
-            [Some(12 * NANOS), Some(12_500_000_000), Some(12 * NANOS + 1), None]
+            [Some(12_000_000_000), Some(12_500_000_000), Some(12_000_000_001), None]
         );
         assert_eq!(
             ["644", "33188", "33261", "104755", "rw"].map(|text| parse_mode(text, REGULAR_FILE)),
@@ -125,11 +93,5 @@ mod tests {
         assert_eq!(["40700", "16832", "700"].map(|text| parse_mode(text, DIRECTORY)), [Some(0o700); 3]);
         let user_metadata = [(MODE.to_owned(), "104755".to_owned())].into_iter().collect();
         assert_eq!(Attributes::of(&v1::FileInfo { user_metadata, ..Default::default() }).mode, Some(0o755));
-    }
-
-    #[test]
-    fn an_edit_drops_only_what_describes_the_old_content() {
-        assert!(["author", ":cache-control", "::own"].into_iter().all(outlives_content));
-        assert!(![":part-sizes", "md5chksum", "s3cmd-attrs"].into_iter().any(outlives_content));
     }
 }

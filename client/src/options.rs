@@ -205,6 +205,8 @@ pub struct PutOptions {
     /// What the version was on another server. It needs [`Client::open_import`](crate::Client::open_import), and an
     /// `if_version` that names the key's newest version or delete marker.
     pub origin: Option<v1::Origin>,
+    /// Keeps type, metadata, tags and ACL of the version that is replaced. Multipart uploads ignore it.
+    pub edit: Option<v1::Edit>,
     /// Counts what was sent and acknowledged.
     pub progress: Option<Progress>,
     /// Only for sources that are files. The put notes here what it has sent, so that the same put can go on after an
@@ -232,6 +234,8 @@ pub struct CopyOptions {
     pub tags: Option<Tags>,
     /// It never has the one of its source.
     pub lock: Option<v1::Lock>,
+    /// Keeps type, metadata, tags and ACL of the version that is replaced.
+    pub edit: Option<v1::Edit>,
 }
 
 /// What to list. `Listing::all("photos")` lists every file of a bucket.

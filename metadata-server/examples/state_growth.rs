@@ -336,6 +336,7 @@ impl Clients {
         let sealed = Entry { chunk: ChunkId::default(), plain: FILE_BYTES }.sealed_length();
         let put = v1::PutInline {
             origin: None,
+            edit: None,
             bucket_id: id(BUCKET),
             key: format!("growth/00000000/{:02x}/{n:08}", n % FOLDERS),
             file_id: id(FileId::generate(self, self).0),

@@ -34,6 +34,7 @@ impl FileChangeCause {
             Self::Untag => "untag",
             Self::Acl => "acl",
             Self::Lock => "lock",
+            Self::Attributes => "attributes",
         }
     }
 }

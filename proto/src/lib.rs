@@ -5,6 +5,7 @@
 //! `grpc` adds the clients and servers of the services, and with them tonic and tokio: programs turn it on.
 
 mod arguments;
+pub mod attributes;
 pub mod backup_job;
 pub mod caller_address;
 pub mod changes;

@@ -72,6 +72,10 @@ test("an upload is one event across pages, until the person changes or pauses", 
   assert.deepEqual([events[0].firstMs, events[0].lastMs, first[0].count], [NOON + 1000, NOON + 4000, 2]);
 });
 
+test("a new mode is not shown as new tags", () => {
+  assert.equal(withChanges([], [change(1, "ATTRIBUTES", "ATTRIBUTES", "a")])[0].deed, "adjusted");
+});
+
 test("a rename is not shown as a deletion", () => {
   const events = withChanges(
     [],

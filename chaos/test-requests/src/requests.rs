@@ -86,6 +86,9 @@ cases! {
     get_lifecycle: GetLifecycleRequest, Manage, |t| { bucket: t.bucket.clone() };
     set_lifecycle: SetLifecycleRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     set_lock: SetLockRequest, Write, |t| { mutation: mutation(), file: t.x(), legal_hold: Some(true) };
+    set_attributes: SetAttributesRequest, Write, |t| {
+        mutation: mutation(), path: format!("/{}/x", t.bucket), attributes: [("uid".into(), "7".into())].into()
+    };
     set_tags: SetTagsRequest, Write, |t| { mutation: mutation(), file: t.x() };
     get_bucket_tags: GetBucketTagsRequest, Manage, |t| { bucket: t.bucket.clone() };
     set_bucket_tags: SetBucketTagsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };

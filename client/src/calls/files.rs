@@ -209,6 +209,22 @@ impl Client {
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
     /// stay under their key, and where a bucket policy protects them.
     pub async fn rename(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
+        self.rename_file(from, to, condition, None).await
+    }
+
+    /// The same for a temporary file that has the new content of `to`, which keeps its type, tags and ACL ([`v1::Edit`]). Those of
+    /// the temporary file are lost.
+    pub async fn rename_as_edit(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
+        self.rename_file(from, to, condition, Some(v1::Edit::default())).await
+    }
+
+    async fn rename_file(
+        &self,
+        from: &str,
+        to: &str,
+        condition: Condition,
+        edit: Option<v1::Edit>,
+    ) -> Result<v1::FileInfo> {
         let (from, to): (DfsPath, DfsPath) = (from.parse()?, to.parse()?);
         let build = |mutation| v1::RenameRequest {
             mutation: Some(mutation),
@@ -216,6 +232,7 @@ impl Client {
             to: to.to_string(),
             if_version: condition.if_version,
             if_to_version: condition.if_to_version,
+            edit: edit.clone(),
         };
         self.change(build).await
     }
@@ -252,6 +269,7 @@ impl Client {
             replace_tags: own.tags.is_some(),
             tags: own.tags.clone().unwrap_or_default().into_iter().collect(),
             lock: own.lock,
+            edit: own.edit.clone(),
         };
         self.change(build).await
     }

@@ -1,6 +1,7 @@
 //! The calls that move no file content, one method each, by what they are about.
 
 mod access;
+mod attributes;
 mod audit;
 mod backup;
 mod buckets;

@@ -111,6 +111,7 @@ pub(crate) async fn commit(
         tags: options.tags.clone().into_iter().collect(),
         lock: options.lock,
         origin: options.origin.clone(),
+        edit: options.edit.clone(),
         deferred: deferred.clone(),
     };
     let inner = &client.inner;

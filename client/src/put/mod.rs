@@ -203,6 +203,7 @@ impl Client {
             tags: options.tags.clone().into_iter().collect(),
             lock: options.lock,
             origin: options.origin.clone(),
+            edit: options.edit.clone(),
         };
         self.inner.rpc.mutate(&self.inner.dials, self.patience(), build).await
     }

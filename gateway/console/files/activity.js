@@ -36,6 +36,7 @@ const DEEDS = {
   tagged: ["tag", "plain", "changed the tags of"],
   shared: ["users", "plain", "changed who may open"],
   locked: ["lock", "plain", "changed the lock of"],
+  adjusted: ["edit", "plain", "changed the mode, owner or time of"],
 };
 
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "short" });

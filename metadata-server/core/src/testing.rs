@@ -425,6 +425,7 @@ pub fn put_inline(bucket: &[u8], key: &str, content: &[u8]) -> Kind {
     let sealed = if content.is_empty() { 0 } else { content.len() + 80 };
     Kind::PutInline(v1::PutInline {
         origin: None,
+        edit: None,
         bucket_id: bucket.to_vec().into(),
         key: key.into(),
         file_id: fresh(),

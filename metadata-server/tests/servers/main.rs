@@ -5,6 +5,7 @@ mod absent_copies;
 mod access;
 mod admin_recovery;
 mod arrivals;
+mod attributes;
 mod audit;
 mod auto_drain;
 mod balance;

@@ -54,6 +54,7 @@ const OPERATIONS = new Map(
     Request: "Anonymous request",
     ResumeNode: "End a drain",
     RevokeApiKey: "Revoke a key or an invitation",
+    SetAttributes: "Change a file's mode, owner or time",
     SetBalance: "Start, pause or resume rebalancing",
     SetBucket: "Change a bucket's settings",
     SetBucketAccess: "Change a bucket's policy or public access",

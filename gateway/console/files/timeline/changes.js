@@ -5,7 +5,7 @@ export const MAX_EVENTS = 300;
 const NAMES_PER_EVENT = 3;
 
 /**
- * @typedef {"saved" | "created" | "copied" | "renamed" | "moved" | "arrived" | "left" | "deleted" | "reverted" | "tagged" | "shared" | "locked"} Deed
+ * @typedef {"saved" | "created" | "copied" | "renamed" | "moved" | "arrived" | "left" | "deleted" | "reverted" | "tagged" | "shared" | "locked" | "adjusted"} Deed
  * @typedef {{key: string, from?: string}} Subject `from` is the key before a rename.
  * @typedef {{deed: Deed, writer: string, position: string, firstMs: number, lastMs: number, count: number, subjects: Subject[]}} FeedEvent
  */
@@ -19,6 +19,7 @@ function deedOf({ kind, cause, key }, from) {
   if (from !== undefined) return folderOf(from) === folderOf(key) ? "renamed" : "moved";
   if (cause === "FILE_CHANGE_CAUSE_RENAME") return isDelete ? "left" : "arrived";
   if (isDelete) return "deleted";
+  if (cause === "FILE_CHANGE_CAUSE_ATTRIBUTES") return "adjusted";
   if (kind === "FILE_CHANGE_KIND_ATTRIBUTES")
     return cause === "FILE_CHANGE_CAUSE_ACL" ? "shared" : cause === "FILE_CHANGE_CAUSE_LOCK" ? "locked" : "tagged";
   if (cause === "FILE_CHANGE_CAUSE_DELETE" || cause === "FILE_CHANGE_CAUSE_LIFECYCLE") return "reverted";

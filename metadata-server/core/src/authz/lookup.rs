@@ -123,6 +123,21 @@ pub fn as_manager(
     })
 }
 
+/// The same for what a user sees who may write anywhere in the bucket, and could add up the sizes in a listing.
+pub fn as_writer(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+) -> Result<Option<Authorized<BucketId>>, DfsError> {
+    let ask = |action| authorize(kv, viewer, AccessRequest::Bucket(bucket, action));
+    Ok(match ask(Action::Write)? {
+        Decision::Allow(proof) if !viewer.is_stranger() && ask(Action::List)?.is_allowed() => {
+            Some(proof.of(BucketId::from_slice(&bucket.bucket_id)?))
+        }
+        _ => None,
+    })
+}
+
 /// The keys of a bucket that begin with a prefix.
 #[derive(Clone, Debug)]
 pub struct Listing {

@@ -77,6 +77,7 @@ operations! {
     SetLock: Write,
     GetLifecycle: Read,
     SetLifecycle: Write,
+    SetAttributes: Write,
     SetTags: Write,
     GetBucketTags: Read,
     SetBucketTags: Write,

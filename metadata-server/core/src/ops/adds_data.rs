@@ -135,6 +135,14 @@ pub(super) fn if_more_tags(proposal: &Proposal<'_>, c: &v1::SetTags) -> AddsData
     Ok(c.sealed_tags.len() > proposal.version(&c.file_id, c.version)?.sealed_tags.len())
 }
 
+pub(super) fn if_longer_root(proposal: &Proposal<'_>, c: &v1::SetAttributes) -> AddsData {
+    let Some(v1::ResealedRoot { of: Some(of), sealed_root }) = &c.root else { return Ok(false) };
+    let Some(head) = head(proposal.kv, BucketId::from_slice(&of.bucket_id)?, &of.key)? else {
+        return Ok(false);
+    };
+    Ok(sealed_root.len() > proposal.version(&head.file_id, head.version)?.sealed_root.len())
+}
+
 pub(super) fn if_more_bucket_tags(proposal: &Proposal<'_>, c: &v1::SetBucketTags) -> AddsData {
     Ok(c.sealed_tags.len() > proposal.setting::<BucketTags>(&c.name)?.sealed.len())
 }

@@ -13,7 +13,7 @@ use crate::rules::forms::{self, Check};
 use crate::rules::manifests::change_versions;
 use crate::rules::versions::{Target, policy_for};
 use crate::rules::{
-    access_lists, buckets, features, imports, locks, tags, upload_links, uploads, versioning,
+    access_lists, buckets, edits, features, imports, locks, tags, upload_links, uploads, versioning,
 };
 
 pub(super) fn check(c: &v1::CommitUpload) -> Check {
@@ -22,6 +22,7 @@ pub(super) fn check(c: &v1::CommitUpload) -> Check {
     locks::check(c.lock.as_ref())?;
     imports::check(c.origin.as_ref(), c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
+    edits::check(c.edit.as_deref())?;
     if !c.parts_hash.is_empty() {
         forms::hash(&c.parts_hash, "hash of the list of parts")?;
     }
@@ -81,6 +82,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         file_id: FileId::from_slice(&upload.file_id)?,
         spare_id: FileId(id.0),
         if_version: c.if_version,
+        edit: c.edit.as_deref(),
     };
     let file_id = upload_links::install(ctx, &target, &row, c.origin.clone())?;
     let wanted = policy.unwrap_or_default().target;

@@ -13,7 +13,7 @@ use crate::rows::files::Files;
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::forms::{self, Check};
 use crate::rules::versions::{self, Target, install, policy_for, unused_id};
-use crate::rules::{access_lists, buckets, features, locks, manifests, tags, versioning};
+use crate::rules::{access_lists, buckets, edits, features, locks, manifests, tags, versioning};
 
 pub(super) fn check(c: &v1::CopyFile) -> Check {
     forms::id(&c.from_file_id, "source file id")?;
@@ -24,6 +24,7 @@ pub(super) fn check(c: &v1::CopyFile) -> Check {
     forms::sealed_label(&c.sealed_etag)?;
     locks::check(c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
+    edits::check(c.edit.as_deref())?;
     forms::root(&c.sealed_root)
 }
 
@@ -77,6 +78,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
         file_id: FileId::from_slice(&c.file_id)?,
         spare_id: unused_id(ctx.position),
         if_version: c.if_version,
+        edit: c.edit.as_deref(),
     };
     let file_id = install(ctx, &target, &row)?;
     Ok(v1::CommandResult {

@@ -11,7 +11,9 @@ use crate::kv::{KvRead, Overlay, Space, WriteSet};
 use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
-use crate::rules::{features, feed, housekeeping, inconsistencies, requests, usage, wrapped_keys};
+use crate::rules::{
+    features, feed, housekeeping, inconsistencies, opened_versions, requests, usage, wrapped_keys,
+};
 
 impl From<RowError> for ApplyError {
     fn from(error: RowError) -> Self {
@@ -179,6 +181,7 @@ fn attempt(
     let kind = command.kind.as_ref().expect("entries with an unknown command stop the member");
     features::permit(tx, kind)?;
     wrapped_keys::permit(tx, kind)?;
+    opened_versions::permit(tx, kind)?;
     let applied = super::apply_kind(&mut ctx, kind).and_then(|result| {
         usage::settle(&mut ctx)?;
         feed::record(&mut ctx, tx, kind, &result)?;

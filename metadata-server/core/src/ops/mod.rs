@@ -90,6 +90,7 @@ mod rewrap_keys;
 mod rotate_master_key;
 mod scrub_state;
 mod set_aside;
+mod set_attributes;
 mod set_backup_lease;
 mod set_bucket;
 mod set_bucket_access;
@@ -128,6 +129,8 @@ mod adds_data_tests;
 mod allowance_tests;
 #[cfg(test)]
 mod edit_level_tests;
+#[cfg(test)]
+mod edit_tests;
 #[cfg(test)]
 mod enrollment_tests;
 #[cfg(test)]
@@ -344,6 +347,7 @@ operations! {
   }
   level 11 {
     RaiseCopies => raise_copies: never,
+    SetAttributes => set_attributes: if_longer_root,
   }
 }
 

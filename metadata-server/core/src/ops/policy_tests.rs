@@ -15,7 +15,7 @@ use crate::query;
 use crate::rules::features::{RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9};
 use crate::testing::*;
 
-fn statement(denies: bool, who: PrincipalId, action: &str, resource: &str) -> v1::PolicyStatement {
+pub(super) fn statement(denies: bool, who: PrincipalId, action: &str, resource: &str) -> v1::PolicyStatement {
     v1::PolicyStatement {
         denies,
         principals: vec![who.to_vec().into()],
@@ -35,7 +35,7 @@ fn only_if(statement: v1::PolicyStatement, fact: &str, test: PolicyTest, value: 
     v1::PolicyStatement { conditions: vec![condition], ..statement }
 }
 
-fn policy(statements: Vec<v1::PolicyStatement>) -> Kind {
+pub(super) fn policy(statements: Vec<v1::PolicyStatement>) -> Kind {
     let policy = v1::BucketPolicy { document: "{}".into(), statements };
     set(AccessSetting::Policy, |c| c.policy = Some(policy))
 }

@@ -13,7 +13,7 @@ use crate::rows::pages::Entry;
 use crate::rows::uploads::Uploads;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::versions::Target;
-use crate::rules::{access_lists, buckets, features, imports, locks, tags, upload_links, versioning};
+use crate::rules::{access_lists, buckets, edits, features, imports, locks, tags, upload_links, versioning};
 
 /// Room for one secret, nonce and tag.
 const MAX_SEALED_PAGE: usize = 128;
@@ -28,6 +28,7 @@ pub(super) fn check(c: &v1::PutInline) -> Check {
     locks::check(c.lock.as_ref())?;
     imports::check(c.origin.as_ref(), c.lock.as_ref())?;
     tags::check(&c.sealed_tags)?;
+    edits::check(c.edit.as_deref())?;
     forms::wrapped(&c.wrapped_version_key, "wrapped version key")?;
     forms::complete_policy(c.policy.as_ref())?;
     if c.size > MAX_INLINE_BYTES as u64 {
@@ -88,6 +89,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
         file_id: FileId::from_slice(&c.file_id)?,
         spare_id: FileId(id.0),
         if_version: c.if_version,
+        edit: c.edit.as_deref(),
     };
     let file_id = upload_links::install(ctx, &target, &row, c.origin.clone())?;
     if !empty {

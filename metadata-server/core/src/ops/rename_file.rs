@@ -34,10 +34,14 @@ use crate::rules::versions::{
     self, Target, check_version, detach, drop_version, file_of, head_for, install, mark, nth_unused_id,
     policy_for,
 };
-use crate::rules::{access_lists, buckets, manifests, published, tags, version_times, versioning};
+use crate::rules::{
+    access_lists, buckets, edits, manifests, opened_versions, published, tags, version_times, versioning,
+};
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
+    edits::check(c.edit.as_deref())?;
+    c.root.iter().try_for_each(opened_versions::check_root)?;
     forms::key(&c.from)?;
     forms::key(&c.to)
 }
@@ -104,6 +108,7 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
                 row.shares_number = index.is_some();
             }
             row.written_ms = ctx.clock.cluster_ms;
+            reseal(ctx, c, &mut row)?;
             if version_times::are_recorded(ctx)? {
                 version_times::arrive(ctx, &mut row)?;
                 head = head_for(file_id, &file, version, &row);
@@ -124,6 +129,14 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
         ctx.put::<Heads>(&(bucket_id, Tail(c.to.clone())), &head);
     }
     Ok(v1::CommandResult { file_id: id, version, ..Default::default() })
+}
+
+/// An edit brings the type and the metadata that the file has under its new name.
+fn reseal(ctx: &Ctx<'_>, c: &v1::RenameFile, row: &mut v1::VersionRow) -> Result<(), Fault> {
+    if let Some(root) = edits::given(ctx, c.root.as_ref())? {
+        row.sealed_root = root.sealed_root.clone();
+    }
+    Ok(())
 }
 
 /// Whether the caller may do this under the new name and not under the old one, which a folder grant can cause.
@@ -168,12 +181,20 @@ fn write_over(
     row.policy = policy_for(ctx, bucket, row.own_policy, row.policy)?;
     // Under the new name it is a new version, which gets what the bucket gives to each.
     row.lock = None;
+    reseal(ctx, c, &mut row)?;
     version_times::arrive(ctx, &mut row)?;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
     manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;
     let new = nth_unused_id(ctx.position, index.unwrap_or(0));
-    let target =
-        Target { bucket_id, bucket, key: &c.to, file_id: new, spare_id: new, if_version: c.if_to_version };
+    let target = Target {
+        bucket_id,
+        bucket,
+        key: &c.to,
+        file_id: new,
+        spare_id: new,
+        if_version: c.if_to_version,
+        edit: c.edit.as_deref(),
+    };
     let file_id = install(ctx, &target, &row)?;
     let position = ctx.position;
     if index.is_some() {

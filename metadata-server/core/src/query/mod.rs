@@ -48,9 +48,9 @@ pub use crate::authz::begun_read::{find_begun, follow_renames, is_in_place};
 pub use crate::authz::feed::{ChangeFeed, change_feed, notified_feed};
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
-    Listing, UploadView, as_manager, bucket_for, bucket_for_grant, bucket_for_key, bucket_for_setting,
-    bucket_seen, bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id, find_by_path, find_file,
-    listing, managed_bucket, upload_for,
+    Listing, UploadView, as_manager, as_writer, bucket_for, bucket_for_grant, bucket_for_key,
+    bucket_for_setting, bucket_seen, bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id,
+    find_by_path, find_file, listing, managed_bucket, upload_for,
 };
 pub use crate::authz::summary::rights_in;
 pub use crate::rules::lifecycle::lifecycle_day_ms;
@@ -167,4 +167,5 @@ pub mod system {
     pub use super::files::{head, version, versions_page};
     pub use super::list::list;
     pub use super::uploads::{multiparts_page, part, upload};
+    pub use crate::rules::opened_versions::opened_version;
 }

@@ -32,7 +32,8 @@ pub(crate) fn record(
     kind: &Kind,
     result: &v1::CommandResult,
 ) -> Result<(), Fault> {
-    let sets_attributes = matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_));
+    let sets_attributes =
+        matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_) | Kind::SetAttributes(_));
     let deletes = matches!(kind, Kind::DeleteFile(_) | Kind::ExpireObjects(_));
     if !sets_attributes && !deletes && written_heads(ctx.writes()).next().is_none() {
         return Ok(());
@@ -184,6 +185,7 @@ fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {
         Kind::SetTags(_) => FileChangeCause::Tag,
         Kind::SetFileAccess(_) => FileChangeCause::Acl,
         Kind::SetLock(_) => FileChangeCause::Lock,
+        Kind::SetAttributes(_) => FileChangeCause::Attributes,
         _ => FileChangeCause::Unspecified,
     })
 }

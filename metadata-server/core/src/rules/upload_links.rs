@@ -45,7 +45,8 @@ pub(crate) fn install(
         return versions::install_with_origin(ctx, target, row, origin);
     };
     let has_attributes = row.lock.is_some() || row.access_list.is_some() || !row.sealed_tags.is_empty();
-    let is_plain = !has_attributes && origin.is_none() && target.if_version.is_none();
+    let is_plain =
+        !has_attributes && origin.is_none() && target.if_version.is_none() && target.edit.is_none();
     let (name, uploads) = admit(&link, target.key, row.size, is_plain)?;
     let key = free_key(ctx, target, &link.key, name)?;
     ctx.put::<Links>(&id, &v1::LinkRow { upload: Some(uploads), used_unix_ms: ctx.unix_ms, ..link });

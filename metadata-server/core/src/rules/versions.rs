@@ -11,7 +11,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION, PrincipalId
 use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
-use super::{imports, locks, lower, published, versioning};
+use super::{edits, imports, locks, lower, published, versioning};
 use crate::authz::{self, AccessRequest};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
@@ -130,6 +130,7 @@ pub(crate) fn head_for(
         own_id: row.own_id,
         arrived_position: row.arrived_position,
         origin: row.origin.clone(),
+        attributes_position: row.attributes_position,
     }
 }
 
@@ -164,6 +165,7 @@ pub(crate) struct Target<'c> {
     /// The id instead, if another file has `file_id` by now: a file can be renamed after its id was chosen.
     pub spare_id: FileId,
     pub if_version: Option<u64>,
+    pub edit: Option<&'c v1::EditFacts>,
 }
 
 /// Makes `row` the current version of a name. Its number is the command's position. Returns the id of the file.
@@ -223,8 +225,14 @@ pub(crate) fn install_with_origin(
         shares_number: false,
         published: is_published,
         origin,
+        attributes_position: 0,
         ..row.clone()
     };
+    let edit = edits::given(ctx, target.edit)?;
+    let edited = old.as_ref().filter(|old| !old.deleted && edit.is_some_and(|edit| edit.inherits));
+    if let Some(edited) = edited {
+        edits::inherit(ctx, authz::Target::file(target.bucket, target.key), edited, &mut row)?;
+    }
     locks::begin(ctx, target.bucket, &mut row)?;
     file.versions += 1;
     ctx.put::<Files>(&file_id, &file);

@@ -25,7 +25,7 @@ pub struct Change {
     pub path: String,
     /// `put`, `delete` or `attributes`.
     pub kind: String,
-    /// `write`, `multipart`, `copy`, `rename`, `delete`, `lifecycle`, `tag`, `untag`, `acl` or `lock`.
+    /// `write`, `multipart`, `copy`, `rename`, `delete`, `lifecycle`, `tag`, `untag`, `acl`, `lock` or `attributes`.
     pub cause: String,
     /// The version that is current now, or the delete marker. 0: the path is gone without a marker.
     pub version: u64,

@@ -36,6 +36,7 @@ fn message(
     if conversion.is_some() && managed.is_none() && !authorize(kv, viewer, lists)?.is_allowed() {
         conversion = None;
     }
+    let space = query::as_writer(kv, viewer, row)?.map_or(Ok(None), |id| query::bucket_usage(kv, id))?;
     Ok(v1::Bucket {
         bucket_id: row.bucket_id.clone(),
         name: row.name.clone(),
@@ -52,6 +53,7 @@ fn message(
         permissions: Vec::new(),
         import: row.import.clone().filter(|_| managed.is_some()),
         usage: managed.map_or(Ok(None), |id| query::bucket_usage(kv, id))?,
+        space: space.map(|all| v1::Usage { stored: all.stored, quota: all.quota, ..Default::default() }),
         versioning: match row.versioning() {
             v1::Versioning::Unspecified => v1::Versioning::Off.into(),
             known => known.into(),

@@ -38,6 +38,7 @@ impl Session {
                     created_unix_ms: head.created_unix_ms,
                     updated_unix_ms: head.unix_ms,
                     arrived_position: head.arrived_position,
+                    attributes_position: head.attributes_position,
                     origin: head.origin,
                     owner: head.owner,
                     chunks: head.chunks,

@@ -1,10 +1,12 @@
-//! Files and their versions: reading, naming, locks and tags.
+//! Files and their versions: reading, naming, attributes, edits, locks and tags.
 
+pub(crate) mod edits;
 pub(crate) mod labels;
 pub(crate) mod namespace;
 pub mod read;
 pub mod tags;
 
+mod attributes;
 mod cursors;
 mod earlier_versions;
 mod find;

@@ -240,12 +240,15 @@ impl Session {
         if bucket.has_access_row && self.answered(&request.mutation)?.is_none() {
             query::find_by_path(&view, self.viewer()?, &from, None, S3Action::GetObject)?;
         }
+        let (edit, root) = self.renamed_edit(request.edit.as_ref(), &bucket, (&from, &to)).await?.unzip();
         let kind = Kind::RenameFile(v1::RenameFile {
             bucket_id: bucket.bucket_id,
             from: from.key.to_string(),
             to: to.key.to_string(),
             if_version: request.if_version,
             if_to_version: request.if_to_version,
+            edit,
+            root,
         });
         let result = self.propose(&request.mutation, kind).await?;
         self.info_after(&to, result)
@@ -279,6 +282,10 @@ impl Session {
             (root.content_type, root.user_metadata) = (request.content_type, own_metadata);
             root.user_metadata.extend(salt);
         }
+        let inheritance = self.inheritance(&view, request.edit.as_ref(), target_id, &to)?;
+        if let Some(inheritance) = &inheritance {
+            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
+        }
         let new_bound = VersionBinding { bucket: target_id, file, upload: bound.upload };
         let keyring = &self.parts().keyring;
         let kek = self.kek(&target)?;
@@ -301,6 +308,7 @@ impl Session {
             sealed_etag: seal_etag(&kek, etag.as_ref(), keyring.entropy())?,
             lock: request.lock,
             sealed_tags: self.seal_tags(&target, &tags)?,
+            edit: inheritance.map(|inheritance| inheritance.facts),
         });
         self.propose(&request.mutation, kind).await
     }

@@ -57,6 +57,7 @@ pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
         current: found.current,
         lock: row.and_then(|row| row.lock),
         arrived_position: row.map_or(0, |row| row.arrived_position),
+        attributes_position: row.map_or(0, |row| row.attributes_position),
         ..Default::default()
     }
 }

@@ -46,7 +46,7 @@ impl Session {
         }
         let user_metadata = check_metadata(&request.content_type, &request.user_metadata)?;
         self.locks_are_there(request.lock.as_ref())?;
-        let (bucket, _) = self.file_to_write(&path, Action::Write).await?;
+        let (bucket, view) = self.file_to_write(&path, Action::Write).await?;
         let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
         let wanted = bucket.policy.unwrap_or(policy::DEFAULT);
         let upload = self.upload_id_of(&request.mutation)?;
@@ -68,7 +68,7 @@ impl Session {
             (chunk.bytes, page)
         };
         let count = u32::from(size > 0);
-        let root = Root {
+        let mut root = Root {
             size,
             chunks: count,
             pages: count,
@@ -78,6 +78,12 @@ impl Session {
             content_type: request.content_type,
             user_metadata,
         };
+        let inheritance = self.inheritance(&view, request.edit.as_ref(), bucket_id, &path)?;
+        // Not held while the command waits.
+        drop(view);
+        if let Some(inheritance) = &inheritance {
+            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
+        }
         self.keep_headers(&kek, bound.bucket, &root);
         let kind = Kind::PutInline(v1::PutInline {
             bucket_id: bucket.bucket_id.clone(),
@@ -95,6 +101,7 @@ impl Session {
             lock: request.lock,
             origin: self.permitted_origin(request.origin)?,
             sealed_tags: self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
+            edit: inheritance.map(|inheritance| inheritance.facts),
         });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(self.commit_response(&bucket.bucket_id, path.key.as_str(), result))

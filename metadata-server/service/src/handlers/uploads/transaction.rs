@@ -61,6 +61,12 @@ pub(crate) fn check_metadata(
             ),
         ));
     }
+    let user_metadata = user_metadata.iter().map(|(name, value)| (name.clone(), value.clone())).collect();
+    check_metadata_bytes(&user_metadata)?;
+    Ok(user_metadata)
+}
+
+pub(crate) fn check_metadata_bytes(user_metadata: &BTreeMap<String, String>) -> Result<(), DfsError> {
     let total: usize = user_metadata.iter().map(|(name, value)| name.len() + value.len()).sum();
     if total > MAX_USER_METADATA_BYTES {
         return Err(DfsError::new(
@@ -68,7 +74,7 @@ pub(crate) fn check_metadata(
             format!("the user metadata has {total} bytes, at most {MAX_USER_METADATA_BYTES} are allowed"),
         ));
     }
-    Ok(user_metadata.iter().map(|(name, value)| (name.clone(), value.clone())).collect())
+    Ok(())
 }
 
 impl Session {
@@ -219,6 +225,7 @@ impl Session {
             sealed_root: sealed_root.into(),
             lock: request.lock,
             sealed_tags,
+            edit: request.edit,
         };
         let deferral = match request.may_defer {
             true => self.defer(&view, &request.mutation, &begin).await?,
@@ -340,7 +347,8 @@ impl Session {
             }
             let (content_type, etag) = (request.content_type, request.etag);
             let sealed_tags = self.seal_tags_of_upload(row, &request.tags.into_iter().collect())?;
-            let facts = Facts { content_hash, content_type, user_metadata, etag };
+            let mut facts = Facts { content_hash, content_type, user_metadata, etag };
+            let edit = self.edit_of(&target, request.edit.as_ref(), &mut facts)?;
             let commit = if deferred.is_some() {
                 let mut hasher = PagesHasher::new();
                 page.iter().for_each(|page| hasher.page(&page.clear, &page.sealed));
@@ -349,7 +357,7 @@ impl Session {
             } else {
                 self.commit_of(view.clone(), id, row, facts).await?
             };
-            v1::CommitUpload { sealed_tags, ..commit }
+            v1::CommitUpload { sealed_tags, edit, ..commit }
         } else {
             // The upload has ended. Apply answers as it did the first time, or says that the upload has ended.
             v1::CommitUpload { sealed_root: vec![0; 64].into(), ..Default::default() }
@@ -373,6 +381,23 @@ impl Session {
         }
         self.parts().registry.upload_over(id);
         Ok(self.commit_response(&row.bucket_id, &row.key, result))
+    }
+
+    /// If the commit is an edit, `facts` get what it inherits.
+    fn edit_of(
+        &self,
+        UploadTarget { row, view, .. }: &UploadTarget,
+        edit: Option<&v1::Edit>,
+        facts: &mut Facts,
+    ) -> Result<Option<Box<v1::EditFacts>>, DfsError> {
+        let Some(bucket) = row.bucket.as_ref().filter(|_| edit.is_some()) else { return Ok(None) };
+        let path = format!("/{}/{}", bucket.name, row.key).parse()?;
+        let Some(inheritance) = self.inheritance(view, edit, BucketId::from_slice(&row.bucket_id)?, &path)?
+        else {
+            return Ok(None);
+        };
+        inheritance.pass_on(&mut facts.content_type, &mut facts.user_metadata)?;
+        Ok(Some(inheritance.facts))
     }
 
     pub(super) fn commit_response(
@@ -440,6 +465,7 @@ impl Session {
             parts_hash: bytes::Bytes::new(),
             parts_replaced: 0,
             origin: None,
+            edit: None,
         })
     }
 

@@ -1,0 +1,183 @@
+//! Attributes that change in place, and what an edit inherits.
+
+use bytes::Bytes;
+use dfs_proto::v1::command::Kind;
+use dfs_proto::v1::{self, FileChangeCause, FileChangeKind, Versioning};
+use dfs_types::{BucketId, ErrorCode, FileId};
+
+use super::access_list_tests::{Case, code};
+use super::policy_tests::{policy, statement};
+use crate::authz::{Actions, EVERYONE};
+use crate::query;
+use crate::rows;
+use crate::rows::feed::FeedEntries;
+use crate::rows::versions::{Newest, Versions};
+use crate::rules::features::{RELEASE_0_10, RELEASE_0_11};
+use crate::testing::*;
+
+fn opened(world: &World, bucket: &[u8], key: &str) -> Option<v1::OpenedVersion> {
+    query::system::opened_version(&world.kv, BucketId::from_slice(bucket).unwrap(), key).ok()
+}
+
+fn resealed(world: &World, bucket: &[u8], key: &str, byte: u8) -> Option<v1::ResealedRoot> {
+    Some(v1::ResealedRoot { of: opened(world, bucket, key), sealed_root: vec![byte; 50].into() })
+}
+
+fn chmod(case: &Case, key: &str, byte: u8) -> Kind {
+    Kind::SetAttributes(v1::SetAttributes {
+        root: resealed(&case.world, &case.photos, key, byte),
+        if_version: None,
+    })
+}
+
+/// As the leader makes it for a caller who may read the file.
+pub(super) fn edit_of(world: &World, bucket: &[u8], key: &str) -> v1::EditFacts {
+    v1::EditFacts { replaced: opened(world, bucket, key), inherits: true, ..Default::default() }
+}
+
+pub(super) fn marked(mut kind: Kind, facts: v1::EditFacts) -> Kind {
+    let (Kind::PutInline(v1::PutInline { edit, .. })
+    | Kind::CommitUpload(v1::CommitUpload { edit, .. })
+    | Kind::CopyFile(v1::CopyFile { edit, .. })
+    | Kind::RenameFile(v1::RenameFile { edit, .. })) = &mut kind
+    else {
+        unreachable!()
+    };
+    *edit = Some(Box::new(facts));
+    kind
+}
+
+/// An edit of the file `a`.
+fn edit(case: &Case) -> Kind {
+    marked(put_inline(&case.photos, "a", b"new"), edit_of(&case.world, &case.photos, "a"))
+}
+
+fn current(case: &Case, key: &str) -> v1::VersionRow {
+    let head = case.world.head(&case.photos, key).unwrap();
+    let name = (FileId::from_slice(&head.file_id).unwrap(), Newest(head.version));
+    rows::must_get::<Versions>(&case.world.kv, &name).unwrap()
+}
+
+/// Ann's file `a` is public and has tags. Bob may write.
+fn public_file(level: u32) -> Case {
+    let mut case = Case::at_level(level);
+    let Kind::PutInline(put) = put_inline(&case.photos, "a", b"page") else { unreachable!() };
+    let tagged = Kind::PutInline(v1::PutInline { sealed_tags: "web".into(), ..put });
+    assert_eq!(case.s3(case.ann, "public-read", tagged), None);
+    case.world.ok(case.ann, share("photos", case.bob, Actions::WRITE));
+    case
+}
+
+#[test]
+fn attributes_change_nothing_else_and_are_in_the_feed() {
+    let mut case = public_file(RELEASE_0_11);
+    let (before, versions) = (current(&case, "a"), case.world.counters().versions);
+    let set = case.world.ok(case.bob, chmod(&case, "a", 1));
+    let wanted =
+        v1::VersionRow { sealed_root: vec![1; 50].into(), attributes_position: set.position, ..before };
+    assert_eq!((current(&case, "a"), case.world.counters().versions), (wanted, versions));
+    assert_eq!(case.world.head(&case.photos, "a").unwrap().attributes_position, set.position);
+    assert_eq!(case.reads(EVERYONE, "a"), Ok(()));
+
+    let key = (BucketId::from_slice(&case.photos).unwrap(), set.position);
+    let entry = rows::must_get::<FeedEntries>(&case.world.kv, &key).unwrap();
+    assert_eq!((entry.cause(), entry.events.len()), (FileChangeCause::Attributes, 0));
+    assert_eq!(
+        (entry.changes[0].kind(), entry.changes[0].version),
+        (FileChangeKind::Attributes, set.version)
+    );
+
+    let head = case.world.head(&case.photos, "a").unwrap();
+    case.world.ok(case.ann, copy(&head.file_id, head.version, &case.photos, "b"));
+    assert_eq!(current(&case, "b").attributes_position, 0);
+}
+
+#[test]
+fn attributes_need_the_right_to_write_a_current_file_and_level_11() {
+    let mut case = public_file(RELEASE_0_10);
+    let (ann, bob) = (case.ann, case.bob);
+    let error = case.world.fails(ann, chmod(&case, "a", 1), ErrorCode::FailedPrecondition);
+    assert_eq!(error.reason(), "feature_level_too_low");
+    case.world.ok(case.world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_11 }));
+    case.world.ok(ann, share("photos", bob, Actions::READ));
+    case.world.fails(bob, chmod(&case, "a", 1), ErrorCode::PermissionDenied);
+    let Kind::SetAttributes(c) = chmod(&case, "a", 1) else { unreachable!() };
+    case.world.fails(
+        ann,
+        Kind::SetAttributes(v1::SetAttributes { if_version: Some(1), ..c }),
+        ErrorCode::VersionMismatch,
+    );
+    case.world.ok(ann, delete(&case.photos, "a"));
+    case.world.fails(ann, chmod(&case, "a", 1), ErrorCode::NotFound);
+}
+
+#[test]
+fn a_locked_version_keeps_its_attributes() {
+    let mut case = Case::at_level(RELEASE_0_11);
+    let (versioning, object_lock) = (Versioning::On.into(), Some(v1::ObjectLock::default()));
+    let locks = v1::SetBucket { name: "photos".into(), versioning, object_lock, ..Default::default() };
+    case.world.ok(case.ann, Kind::SetBucket(locks));
+    let v1::CommandResult { file_id, version, .. } = case.world.ok(case.ann, chmod(&case, "a", 1));
+    let hold = v1::SetLock { file_id, version, legal_hold: Some(true), ..Default::default() };
+    case.world.ok(case.ann, Kind::SetLock(hold));
+    let error = case.world.fails(case.ann, chmod(&case, "a", 2), ErrorCode::FailedPrecondition);
+    assert_eq!(error.reason(), "needs_new_version");
+}
+
+#[test]
+fn a_command_from_an_outdated_root_is_not_run_and_can_be_repeated() {
+    let mut case = public_file(RELEASE_0_11);
+    let (ann, seen_position) = (case.ann, case.world.position());
+    let request = |request_id: &Bytes, kind| v1::Command {
+        principal_id: ann.to_vec().into(),
+        request_id: request_id.clone(),
+        seen_position,
+        kind: Some(kind),
+        ..Default::default()
+    };
+    let (id, outdated) = (fresh(), [chmod(&case, "a", 2), edit(&case)]);
+    case.world.ok(ann, chmod(&case, "a", 1));
+    for kind in outdated {
+        assert_eq!(code(&case.world.command(request(&id, kind))), Some(ErrorCode::Unavailable));
+    }
+    assert_eq!(current(&case, "a").sealed_root, vec![1; 50]);
+    assert_eq!(code(&case.world.command(request(&id, chmod(&case, "a", 2)))), None);
+}
+
+#[test]
+fn a_put_a_copy_and_a_rename_inherit_tags_and_acl_as_edits() {
+    let mut case = public_file(RELEASE_0_11);
+    let (ann, photos) = (case.ann, case.photos.clone());
+    let other = case.world.ok(ann, put_inline(&photos, "tmp", b"other"));
+    let Kind::RenameFile(c) = rename(&photos, "tmp", "a") else { unreachable!() };
+    let renamed = Kind::RenameFile(v1::RenameFile { root: resealed(&case.world, &photos, "tmp", 1), ..c });
+    for kind in [put_inline(&photos, "a", b"new"), copy(&other.file_id, other.version, &photos, "a"), renamed]
+    {
+        case.world.ok(ann, marked(kind, edit_of(&case.world, &photos, "a")));
+        assert_eq!((current(&case, "a").sealed_tags, case.reads(EVERYONE, "a")), ("web".into(), Ok(())));
+    }
+    assert_eq!(current(&case, "a").sealed_root, vec![1; 50]);
+}
+
+#[test]
+fn an_edit_gives_no_right_that_the_writer_lacks() {
+    let mut case = public_file(RELEASE_0_11);
+    let (ann, bob) = (case.ann, case.bob);
+    case.world.ok(bob, edit(&case));
+    assert_eq!(current(&case, "a").sealed_tags, "web");
+    assert!(case.reads(EVERYONE, "a").is_err(), "only a manager makes content public");
+
+    case.world.ok(ann, policy(vec![statement(true, bob, "s3:putobjecttagging", "photos/*")]));
+    case.world.fails(bob, edit(&case), ErrorCode::PermissionDenied);
+    let blind = v1::EditFacts { inherits: false, ..edit_of(&case.world, &case.photos, "a") };
+    case.world.ok(bob, marked(put_inline(&case.photos, "a", b"new"), blind));
+    assert!(current(&case, "a").sealed_tags.is_empty());
+}
+
+/// Members of release 0.10 do not know the field.
+#[test]
+fn below_level_11_an_edit_is_a_put() {
+    let mut case = public_file(RELEASE_0_10);
+    case.world.ok(case.ann, edit(&case));
+    assert!(current(&case, "a").sealed_tags.is_empty() && case.reads(EVERYONE, "a").is_err());
+}

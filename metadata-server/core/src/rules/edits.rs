@@ -1,0 +1,60 @@
+//! An edit gives a file new content, and leaves it what it has beside that. Here it inherits tags and ACL. Type and metadata are in
+//! the sealed root, which the leader has merged (`opened_versions.rs`).
+//!
+//! An edit gives no right. The ACL is dropped unless the caller could set it, or any writer could make content public. Tags that
+//! the caller may not set refuse the edit instead, because a policy can also hide a file by its tags.
+
+use dfs_proto::v1;
+use dfs_proto::v1::ObjectOwnership;
+
+use super::features::RELEASE_0_11;
+use super::forms::{self, Check};
+use super::versions::file_of;
+use super::{access_lists, opened_versions, tags};
+use crate::authz::{Target, owner_of_file};
+use crate::ops::ctx::{Ctx, Fault};
+use crate::rows::RowError;
+use crate::rows::versions::{Newest, Versions};
+
+pub(crate) fn check(edit: Option<&v1::EditFacts>) -> Check {
+    let Some(edit) = edit else { return Ok(()) };
+    if !edit.writer_id.is_empty() {
+        forms::id(&edit.writer_id, "writer id")?;
+    }
+    opened_versions::check(edit.replaced.as_ref())
+}
+
+/// A field of an edit. Members below feature level 11 do not know it.
+pub(crate) fn given<'c, T>(ctx: &Ctx<'_>, field: Option<&'c T>) -> Result<Option<&'c T>, RowError> {
+    Ok(if field.is_some() && ctx.feature_level()? >= RELEASE_0_11 { field } else { None })
+}
+
+/// `row` is about to replace the version of `head`.
+pub(crate) fn inherit(
+    ctx: &Ctx<'_>,
+    file: Target<'_>,
+    head: &v1::HeadRow,
+    row: &mut v1::VersionRow,
+) -> Result<(), Fault> {
+    let old = ctx.must_get::<Versions>(&(file_of(head)?, Newest(head.version)))?;
+    row.sealed_tags = tags::given(ctx, file, &old.sealed_tags)?;
+    row.access_list = match &old.access_list {
+        Some(list) if may_set(ctx, file, list)? => {
+            Some(v1::AccessList { owner: owner_of_file(file.bucket, &old).clone(), ..list.clone() })
+        }
+        _ => None,
+    };
+    Ok(())
+}
+
+/// Whether the caller could write the file with this ACL.
+fn may_set(ctx: &Ctx<'_>, file: Target<'_>, list: &v1::AccessList) -> Result<bool, Fault> {
+    let rules = access_lists::rules(ctx, file.bucket)?;
+    let checked = access_lists::check_grantees(ctx, file.bucket, &rules, list)
+        .and_then(|()| access_lists::given(ctx, file, list, ctx.caller.as_bytes()));
+    match checked {
+        Ok(()) => Ok(rules.ownership() != ObjectOwnership::BucketOwnerEnforced),
+        Err(Fault::Refused(_)) => Ok(false),
+        Err(fault) => Err(fault),
+    }
+}

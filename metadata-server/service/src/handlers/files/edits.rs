@@ -1,0 +1,122 @@
+//! The leader's part of an edit: it opens the version that is replaced, and passes its type and metadata on. Apply passes tags and
+//! ACL on (`metadata-server/core/src/rules/edits.rs`).
+
+use std::collections::BTreeMap;
+
+use chunk_format::root::{Root, open_root};
+use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
+use dfs_proto::v1;
+use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, media_types};
+use metadata_core::apply::RELEASE_0_11;
+use metadata_core::authz::{Authorized, S3Action};
+use metadata_core::query::{self, FileView};
+
+use crate::handlers::uploads::transaction::check_metadata_bytes;
+use crate::pipeline::session::{Session, cluster_row};
+use crate::raft::StateView;
+
+pub(crate) struct Inheritance {
+    /// For the command.
+    pub facts: Box<v1::EditFacts>,
+    /// Of the version that is replaced. Empty if there is none, or the caller may not read it.
+    root: Root,
+    keeps_attributes: bool,
+    type_by_name: &'static str,
+}
+
+impl Inheritance {
+    /// Changes the type and the metadata that the new version brings.
+    pub fn pass_on(
+        &self,
+        content_type: &mut String,
+        metadata: &mut BTreeMap<String, String>,
+    ) -> Result<(), DfsError> {
+        if !self.root.content_type.is_empty() {
+            content_type.clone_from(&self.root.content_type);
+        } else if content_type.is_empty() {
+            content_type.push_str(self.type_by_name);
+        }
+        for (name, value) in &self.root.user_metadata {
+            let is_inherited = match NAMES.contains(&name.as_str()) {
+                true => self.keeps_attributes && [MODE, UID, GID].contains(&name.as_str()),
+                false => outlives_content(name) && !metadata.contains_key(name),
+            };
+            if is_inherited {
+                metadata.insert(name.clone(), value.clone());
+            }
+        }
+        check_metadata_bytes(metadata)
+    }
+}
+
+impl Session {
+    /// For a caller who may write to `path`. None: the write is no edit, or the cluster is below feature level 11.
+    pub(crate) fn inheritance(
+        &self,
+        view: &StateView,
+        edit: Option<&v1::Edit>,
+        bucket: BucketId,
+        path: &DfsPath,
+    ) -> Result<Option<Inheritance>, DfsError> {
+        let Some(edit) = edit else { return Ok(None) };
+        if cluster_row(view)?.feature_level < RELEASE_0_11 {
+            return Ok(None);
+        }
+        let row = self.readable(view, path)?.and_then(|found| found.content());
+        let root = match &row {
+            Some(row) => {
+                let (key, bound) = self.version_key(view, row)?;
+                open_root(&key, &bound, &row.sealed_root)?
+            }
+            None => Root::default(),
+        };
+        let facts = v1::EditFacts {
+            replaced: Some(query::system::opened_version(view, bucket, path.key.as_str())?),
+            inherits: row.is_some(),
+            writer_id: edit.writer_id.clone(),
+            shared_bytes: 0,
+        };
+        Ok(Some(Inheritance {
+            facts: Box::new(facts),
+            root,
+            keeps_attributes: edit.keeps_attributes,
+            type_by_name: media_types::by_name(path.key.as_str()).unwrap_or_default(),
+        }))
+    }
+
+    /// What a rename brings that is an edit. One whose source the caller may not read is an ordinary rename.
+    pub(super) async fn renamed_edit(
+        &self,
+        edit: Option<&v1::Edit>,
+        bucket: &v1::BucketRow,
+        (from, to): (&DfsPath, &DfsPath),
+    ) -> Result<Option<(Box<v1::EditFacts>, v1::ResealedRoot)>, DfsError> {
+        if edit.is_none() || from == to {
+            return Ok(None);
+        }
+        let mut view = self.local()?;
+        let mut source = self.readable(&view, from)?;
+        if source.is_none() {
+            // A new leader may not have applied its write yet.
+            view = self.view().await?;
+            source = self.readable(&view, from)?;
+        }
+        let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
+        let Some((source, inheritance)) = source.zip(self.inheritance(&view, edit, bucket_id, to)?) else {
+            return Ok(None);
+        };
+        let root = self.reseal(&view, &source, |root| {
+            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)
+        })?;
+        Ok(Some((inheritance.facts, root)))
+    }
+
+    /// The file at `path`, if there is one that the caller may read.
+    fn readable(&self, view: &StateView, path: &DfsPath) -> Result<Option<Authorized<FileView>>, DfsError> {
+        match query::find_by_path(view, self.viewer()?, path, None, S3Action::GetObject) {
+            Ok(found) => Ok(found.row.is_some().then_some(found)),
+            Err(error) if error.code.is_not_found() || error.code == ErrorCode::PermissionDenied => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+}
