@@ -391,6 +391,24 @@ def edit_keeps_metadata(s):
 
 
 @case("folders")
+def mode_changes_in_place(s):
+    s.start(s.a)
+    other = s.start(s.b)
+    write(s.a / "run")
+    s.settle(s.a, s.b)
+    (s.a / "run").chmod(0o750)
+    until(lambda: mode_of(s.b / "run"), 0o750)
+    other.kill()
+    other.wait()
+    (s.a / "run").chmod(0o700)
+    until(lambda: s.head("run")["Metadata"].get("mode"), "100700")
+    s.start(s.b)
+    until(lambda: mode_of(s.b / "run"), 0o700)
+    s.settle(s.a, s.b)
+    assert (s.versions("run"), mode_of(s.a / "run")) == (1, 0o700)
+
+
+@case("folders")
 def random_trees(s):
     """One folder changes at a time. The other must become what it was then."""
     draw = random.Random(SEED)

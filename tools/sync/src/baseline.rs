@@ -50,17 +50,25 @@ impl FileStamp {
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BaselineEntry {
     pub version: u64,
+    /// As in [`RemoteFile`](crate::plan::RemoteFile). Baselines of release 0.10 lack it.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub attributes_position: u64,
     pub local: FileStamp,
     /// The [`short_hash`] of the content, if the cluster has told it.
     pub hash: Option<u128>,
 }
 
+fn is_zero(position: &u64) -> bool {
+    *position == 0
+}
+
 /// The marker of a directory.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct DirectoryEntry {
+    /// Its [`revision`](crate::directories::revision).
     pub version: u64,
     pub mode: Option<u32>,
 }

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use dfs_client::attributes::{DIRECTORY_MODE_BITS, MODE, directory_metadata, directory_mode};
 use dfs_client::conflict::conflict_key;
-use dfs_client::{Condition, PutOptions};
+use dfs_client::{Condition, Listing, PutOptions, v1};
 use tool_kit::address::local_parts;
 use tool_kit::safe_write::Root;
 use tool_kit::{CliError, blocking};
@@ -23,6 +23,11 @@ const CONTENT_TYPE: &str = "application/x-directory";
 
 pub(crate) fn mode_of(meta: &Metadata) -> u32 {
     meta.permissions().mode() & MODE_BITS
+}
+
+/// What a sync takes for the version of a marker. A marker is all attributes, so a change in place counts like a new version.
+pub(crate) fn revision(marker: &v1::FileInfo) -> u64 {
+    marker.version.max(marker.attributes_position)
 }
 
 /// The keys of the directories above this file or directory, from the root on.
@@ -48,16 +53,31 @@ impl Transfers<'_> {
 
     /// Returns the new version.
     pub async fn put_marker(&self, key: &str, mode: Option<u32>, old: Option<u64>) -> Result<u64, CliError> {
+        let old = match old {
+            Some(old) => Some(self.marker_version(key, old).await?),
+            None => None,
+        };
         let mut options = self.inherited(key, old).await?;
         options.user_metadata.extend(mode.map_or_else(BTreeMap::new, directory_metadata));
         let options = PutOptions { content_type: CONTENT_TYPE.to_owned(), ..options };
         Ok(self.client.put(&self.remote.join(key).path(), Vec::<u8>::new(), options).await?.version)
     }
 
-    pub async fn delete_marker(&self, key: &str, version: u64) -> Result<(), CliError> {
+    pub async fn delete_marker(&self, key: &str, old: u64) -> Result<(), CliError> {
+        let version = self.marker_version(key, old).await?;
         let condition = Condition { if_version: Some(version), ..Condition::default() };
         self.client.delete(self.remote.join(key).path(), condition, false).await?;
         Ok(())
+    }
+
+    /// The `if_version` for a marker that had this [`revision`]. It is listed, because not every writer may read.
+    async fn marker_version(&self, key: &str, known: u64) -> Result<u64, CliError> {
+        let listing = Listing::under(&self.remote.bucket, format!("{}{key}", self.remote.prefix()));
+        let first = self.client.list(Listing { limit: 1, ..listing }).await?.entries.pop();
+        Ok(match first.and_then(|entry| entry.kind) {
+            Some(v1::list_entry::Kind::File(marker)) if revision(&marker) == known => marker.version,
+            _ => known,
+        })
     }
 
     /// With its parents. Without a mode, one that exists stays as it is, and a new one gets the usual mode less the umask.

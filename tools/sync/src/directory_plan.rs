@@ -181,7 +181,9 @@ mod tests {
             local.iter().chain(&[("", USUAL_MODE)]).map(|(key, mode)| ((*key).to_owned(), *mode)).collect();
         let pair = match direction {
             Direction::Upload => Pair { local: Some(FileStamp::default()), remote: None },
-            Direction::Download => Pair { local: None, remote: Some(RemoteFile { version: 1, size: 0 }) },
+            Direction::Download => {
+                Pair { local: None, remote: Some(RemoteFile { version: 1, size: 0, attributes_position: 0 }) }
+            }
         };
         let (pairs, unknown) =
             (BTreeMap::from([("d/f".to_owned(), pair)]), BTreeSet::from(["link".to_owned()]));

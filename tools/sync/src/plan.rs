@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_client::conflict::CONFLICT_MARK;
+use dfs_client::v1;
 
 use super::baseline::{BaselineEntry, Entries, FileStamp};
 
@@ -16,6 +17,19 @@ pub enum Direction {
 pub(crate) struct RemoteFile {
     pub version: u64,
     pub size: u64,
+    /// Of the last change of its mode or time in place. 0: there was none.
+    pub attributes_position: u64,
+}
+
+impl RemoteFile {
+    pub fn of(info: &v1::FileInfo) -> Self {
+        Self { version: info.version, size: info.size, attributes_position: info.attributes_position }
+    }
+
+    /// Neither its content nor its attributes have changed since the last sync.
+    pub fn is_as_left(&self, entry: &BaselineEntry) -> bool {
+        (self.version, self.attributes_position) == (entry.version, entry.attributes_position)
+    }
 }
 
 /// What the two sides have under one key.
@@ -125,7 +139,7 @@ impl Plan {
 }
 
 pub(crate) fn is_as_left(pair: &Pair, entry: &BaselineEntry) -> bool {
-    pair.local == Some(entry.local) && pair.remote.is_some_and(|file| file.version == entry.version)
+    pair.local == Some(entry.local) && pair.remote.is_some_and(|file| file.is_as_left(entry))
 }
 
 /// Whether the destination was written since the last sync. `chown` and hard links change a ctime too, so it does not count.
@@ -158,10 +172,14 @@ mod tests {
         version: Option<u64>,
         unknown: &[String],
     ) -> Option<Step> {
-        let pair =
-            Pair { local: time.map(stamp), remote: version.map(|version| RemoteFile { version, size: 1 }) };
-        let baseline =
-            Entries::from([("a/b".to_owned(), BaselineEntry { version: 1, local: stamp(1), hash: None })]);
+        let pair = Pair {
+            local: time.map(stamp),
+            remote: version.map(|version| RemoteFile { version, size: 1, attributes_position: 0 }),
+        };
+        let baseline = Entries::from([(
+            "a/b".to_owned(),
+            BaselineEntry { version: 1, local: stamp(1), ..BaselineEntry::default() },
+        )]);
         let rules =
             Rules { direction, delete: true, checksum: false, unknown: &unknown.iter().cloned().collect() };
         let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
@@ -191,6 +209,21 @@ mod tests {
         }
         let made_twice = step("new", Upload, Some(1), Some(1), &[]);
         assert_eq!(made_twice, Some(Step::Update { trusts_time: true, keeps_edit: true }));
+    }
+
+    #[test]
+    fn a_mode_that_changed_in_place_is_synced_and_is_no_conflict() {
+        let remote = RemoteFile { version: 1, size: 1, attributes_position: 7 };
+        let pairs = BTreeMap::from([("a".to_owned(), Pair { local: Some(stamp(1)), remote: Some(remote) })]);
+        for direction in [Upload, Download] {
+            let rules = Rules { direction, delete: true, checksum: false, unknown: &BTreeSet::new() };
+            let step = |attributes_position| {
+                let entry = BaselineEntry { version: 1, attributes_position, local: stamp(1), hash: None };
+                let plan = Plan::of(&pairs, Some(&Entries::from([("a".to_owned(), entry)])), &rules);
+                plan.updates.first().map(|task| task.step)
+            };
+            assert_eq!([0, 7].map(step), [Some(COPY), None], "{direction:?}");
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use tool_kit::safe_write::is_unfinished;
 use tool_kit::{CliError, blocking};
 
 use crate::baseline::FileStamp;
-use crate::directories::{ancestors, mode_of};
+use crate::directories::{ancestors, mode_of, revision};
 use crate::exclude::Excludes;
 use crate::mounts::is_mount;
 use crate::plan::{Direction, RemoteFile};
@@ -24,7 +24,7 @@ use crate::plan::{Direction, RemoteFile};
 #[derive(Default)]
 pub(crate) struct RemoteTree {
     pub files: BTreeMap<String, RemoteFile>,
-    /// With their versions.
+    /// With their revisions.
     pub markers: BTreeMap<String, u64>,
     /// The directories that have something excluded below them.
     pub with_excluded: BTreeSet<String>,
@@ -106,9 +106,9 @@ pub(crate) async fn list(
             let above = ancestors(&key).take_while(|above| !excludes.covers(above));
             found.with_excluded.extend(above.map(str::to_owned));
         } else if is_folder_marker(&info) {
-            found.markers.insert(key, info.version);
+            found.markers.insert(key, revision(&info));
         } else {
-            found.files.insert(key, RemoteFile { version: info.version, size: info.size });
+            found.files.insert(key, RemoteFile::of(&info));
         }
     }
     Ok(found)

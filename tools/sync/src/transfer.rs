@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use dfs_client::attributes::Attributes;
+use dfs_client::attributes::{Attributes, needs_new_version};
 use dfs_client::conflict::conflict_key;
 use dfs_client::{Client, Condition, CopyOptions, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
@@ -157,8 +157,8 @@ impl Transfers<'_> {
         Ok(theirs.finalize() == hash)
     }
 
-    /// For a file whose content is the same on both sides. A new time alone is not worth a version in the cluster: under a
-    /// quota that would push out an older one.
+    /// For a file whose content is the same on both sides. A new time alone is not sent, because it may cost a version in the
+    /// cluster.
     async fn align_attributes(
         &self,
         key: &str,
@@ -170,13 +170,11 @@ impl Transfers<'_> {
             theirs.mode.map_or_else(|| self.lacks_mode(key, local, &info), |mode| mode != local.mode)
                 || (self.direction == Direction::Download
                     && theirs.mtime_ns.is_some_and(|ns| !system.is_same_time(ns, local.mtime_ns)));
-        let mut entry = BaselineEntry { version: info.version, local, hash: short_hash(&info.content_hash) };
+        let (version, attributes_position) = (info.version, info.attributes_position);
+        let mut entry =
+            BaselineEntry { version, attributes_position, local, hash: short_hash(&info.content_hash) };
         if differs && !self.dry_run && self.direction == Direction::Upload {
-            let metadata = info.user_metadata.into_iter().chain(local.metadata(true)).collect();
-            let own = CopyOptions { metadata: Some((info.content_type, metadata)), ..CopyOptions::default() };
-            let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
-            let source = FileRef::from(&info.path).at_version(info.version);
-            entry.version = self.client.copy_with(source, &info.path, condition, &own).await?.version;
+            (entry.version, entry.attributes_position) = self.send_attributes(local, info).await?;
         } else if differs && !self.dry_run {
             let is_two_way = self.is_two_way;
             let set = move |root: &Root, parts: &[&str]| {
@@ -190,6 +188,20 @@ impl Transfers<'_> {
         }
         self.baseline.set(key, Some(entry));
         Ok(if differs { Action::Attributes } else { Action::Unchanged })
+    }
+
+    /// Returns the object's version and the position of its attributes.
+    async fn send_attributes(&self, local: FileStamp, info: v1::FileInfo) -> Result<(u64, u64), CliError> {
+        let attributes = local.metadata(true);
+        match self.client.set_attributes(&info.path, &attributes, Some(info.version)).await {
+            Err(error) if needs_new_version(&error) => {}
+            outcome => return Ok(outcome.map(|set| (set.version, set.position))?),
+        }
+        let metadata = Some((info.content_type, info.user_metadata.into_iter().chain(attributes).collect()));
+        let own = CopyOptions { metadata, ..CopyOptions::default() };
+        let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
+        let source = FileRef::from(&info.path).at_version(info.version);
+        Ok((self.client.copy_with(source, &info.path, condition, &own).await?.version, 0))
     }
 
     /// Whether an object without a mode needs that of this file: one that was changed, or that a download would not give it.
@@ -239,7 +251,12 @@ impl Transfers<'_> {
         };
         let (local, copy) = self.locally(key, finish).await?;
         Ok((
-            BaselineEntry { version: remote.version, local, hash: short_hash(&stream.info.content_hash) },
+            BaselineEntry {
+                version: remote.version,
+                attributes_position: stream.info.attributes_position,
+                local,
+                hash: short_hash(&stream.info.content_hash),
+            },
             copy,
         ))
     }

@@ -60,7 +60,7 @@ impl Transfers<'_> {
             stored.filter(|info| info.version == version).and_then(|info| short_hash(&info.content_hash));
         // A file that is being written can change again within one tick of the file system's clock.
         let local = if scanned == Some(local) { local } else { local.unverified() };
-        Ok(BaselineEntry { version, local, hash })
+        Ok(BaselineEntry { version, attributes_position: 0, local, hash })
     }
 
     /// The options of a put that replaces the version `old`, with what it keeps of that one.

@@ -11,7 +11,7 @@ use super::directory_merge::{
     DirectoryState, DirectoryStep, LocalDirectory, Marker, OWNER_ACCESS, Stage, SyncedMarker, is_read_only,
 };
 use super::merge::{MergePlan, directories_of};
-use crate::directories::USUAL_MODE;
+use crate::directories::{USUAL_MODE, revision};
 use crate::plan::{Direction, Step};
 use crate::sides::RemoteTree;
 use crate::transfer::{Action, SyncedFile, Transfers};
@@ -99,7 +99,7 @@ impl SyncSession<'_> {
             Some(listing) if !listing.files.contains_key(key) => listing.markers.get(key).copied(),
             _ => match self.transfers.client.stat(self.transfers.remote.join(key).path()).await {
                 Ok(info) if info.deleted => None,
-                Ok(info) if info.size == 0 => Some(info.version),
+                Ok(info) if info.size == 0 => Some(revision(&info)),
                 Ok(_) => {
                     return Err(CliError::failed(
                         "it has content, and no local file's name can end with a slash",

@@ -20,7 +20,7 @@ const FEED_RETRY: Duration = Duration::from_secs(2);
 pub(super) struct Hints {
     /// Files and directories. The empty path is the whole folder.
     pub local: BTreeSet<String>,
-    /// Keys with their new version, or None for a delete.
+    /// Keys with their new version or the position of their new attributes, or None for a delete.
     pub remote: BTreeSet<(String, Option<u64>)>,
     /// The feed has a gap, or there were too many hints.
     pub needs_listing: bool,
@@ -69,7 +69,11 @@ impl HintQueue {
 
     fn add_remote(&self, change: &v1::FileChange, prefix: &str) {
         let Some(key) = change.key.strip_prefix(prefix).filter(|key| !key.is_empty()) else { return };
-        let version = (change.kind() != v1::FileChangeKind::Delete).then_some(change.version);
+        let version = match (change.kind(), change.cause()) {
+            (v1::FileChangeKind::Delete, _) => None,
+            (_, v1::FileChangeCause::Attributes) => Some(change.position),
+            _ => Some(change.version),
+        };
         self.add(|hints| {
             if hints.remote.len() < MAX_HINTS {
                 hints.remote.insert((key.to_owned(), version));

@@ -93,6 +93,8 @@ fn decide(pair: &Pair, entry: Option<&BaselineEntry>, deletes: bool) -> Option<(
         (None, None) => return None,
         (None, Some(false)) if deletes => (Upload, Step::Delete),
         (Some(false), None) if deletes => (Download, Step::Delete),
+        // Only its mode or time has changed, in the cluster.
+        (Some(false), Some(false)) => (Download, copy(false)),
         (Some(_), None | Some(false)) => (Upload, copy(false)),
         (None, Some(_)) => (Download, copy(false)),
         // In a conflict the cluster's content keeps the name, because other folders may have it already.

@@ -55,7 +55,10 @@ impl Model {
                 (Download, Step::Delete) => _ = self.folders[side].remove(key),
                 _ if pair.local.map(|file| file.size) == pair.remote.map(|file| file.size) => {}
                 (Upload, _) => {
-                    self.bucket.insert(key.clone(), RemoteFile { version: self.clock, size: task.bytes });
+                    self.bucket.insert(
+                        key.clone(),
+                        RemoteFile { version: self.clock, size: task.bytes, attributes_position: 0 },
+                    );
                     pair.remote = self.pair(side, key).remote;
                 }
                 (Download, step) => {
@@ -67,9 +70,8 @@ impl Model {
                 }
             }
             match pair.local.zip(pair.remote) {
-                Some((local, RemoteFile { version, .. })) => {
-                    self.baselines[side].insert(task.key, BaselineEntry { version, local, hash: None })
-                }
+                Some((local, RemoteFile { version, attributes_position, .. })) => self.baselines[side]
+                    .insert(task.key, BaselineEntry { version, attributes_position, local, hash: None }),
                 None => self.baselines[side].remove(key),
             };
         }
@@ -155,5 +157,18 @@ fn deletes_one_by_one_are_refused_beyond_half() {
         let plan = model.plan(0, true);
         assert_eq!(plan.mass_delete(&model.baselines[0], 6), refusal);
         model.apply(0, plan);
+    }
+}
+
+#[test]
+fn a_mode_that_changed_in_place_is_downloaded_and_yields_to_a_local_edit() {
+    let synced = FileStamp { size: 1, ..FileStamp::default() };
+    let entry = BaselineEntry { version: 1, local: synced, ..BaselineEntry::default() };
+    let remote = Some(RemoteFile { version: 1, size: 1, attributes_position: 7 });
+    for (local, direction) in [(synced, Download), (FileStamp { size: 2, ..synced }, Upload)] {
+        let pairs = [("a".to_owned(), Pair { local: Some(local), remote })].into();
+        let [_, copies, _] = MergePlan::of(pairs, &[("a".to_owned(), entry)].into(), true).phases;
+        let steps = Vec::from_iter(copies.iter().map(|(direction, task)| (*direction, task.step)));
+        assert_eq!(steps, [(direction, Step::Update { trusts_time: false, keeps_edit: false })]);
     }
 }

@@ -221,13 +221,16 @@ impl SyncSession<'_> {
         }
     }
 
-    /// The keys whose version is not that of the baseline.
+    /// The keys whose version or attributes are not those of the baseline.
     fn remote_changes(&self, listing: &RemoteTree) -> BTreeSet<String> {
-        let files = listing.files.iter().map(|(key, file)| (key, file.version));
-        let listed = files.chain(listing.markers.iter().map(|(key, version)| (key, *version)));
-        let changed =
-            listed.filter(|(key, version)| !key.is_empty() && self.synced_version(key) != Some(*version));
-        let mut keys: BTreeSet<String> = changed.map(|(key, _)| key.clone()).collect();
+        let files = listing
+            .files
+            .iter()
+            .filter(|(key, file)| self.baseline.get(key).is_none_or(|entry| !file.is_as_left(&entry)));
+        let markers =
+            listing.markers.iter().filter(|(key, revision)| self.synced_version(key) != Some(**revision));
+        let changed = files.map(|(key, _)| key).chain(markers.map(|(key, _)| key));
+        let mut keys: BTreeSet<String> = changed.filter(|key| !key.is_empty()).cloned().collect();
         keys.extend(self.baseline.directories().into_keys().filter(|key| !listing.markers.contains_key(key)));
         self.baseline.read(|entries| {
             keys.extend(entries.keys().filter(|key| !listing.files.contains_key(*key)).cloned())

@@ -149,7 +149,7 @@ impl SyncSession<'_> {
         let remote = match listing {
             Some(listing) => listing.files.get(key).copied(),
             None => match self.transfers.client.stat(self.transfers.remote.join(key).path()).await {
-                Ok(info) => (!info.deleted).then_some(RemoteFile { version: info.version, size: info.size }),
+                Ok(info) => (!info.deleted).then(|| RemoteFile::of(&info)),
                 Err(error) if error.code == ErrorCode::NotFound => None,
                 Err(error) => return Err(error.into()),
             },
@@ -163,7 +163,7 @@ impl SyncSession<'_> {
         };
         // A file that was only touched or got a hard link is no side of a conflict, and does not beat a delete.
         if let (Some(local), Some(entry)) = (local, self.baseline.get(key))
-            && (local != entry.local && remote.is_none_or(|remote| remote.version != entry.version))
+            && (local != entry.local && remote.is_none_or(|remote| !remote.is_as_left(&entry)))
             && (local.size == entry.local.size && entry.hash.is_some())
         {
             let hash =

@@ -137,7 +137,11 @@ mod tests {
         for key in ["d/same", "d/new", "d/build/x", "d2", "own/x"] {
             fs::write(dir.path().join(key), key).unwrap();
         }
-        let entry = BaselineEntry { version: 1, local: folder.stamp("d/same").unwrap().unwrap(), hash: None };
+        let entry = BaselineEntry {
+            version: 1,
+            local: folder.stamp("d/same").unwrap().unwrap(),
+            ..BaselineEntry::default()
+        };
         let files = Entries::from(["d/same", "d/gone", "e"].map(|key| (key.to_owned(), entry)));
         let marker = DirectoryEntry { version: 1, mode: Some(0o755) };
         let markers = BTreeMap::from(["kept/", "lost/"].map(|key| (key.to_owned(), marker)));
