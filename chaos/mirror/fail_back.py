@@ -122,6 +122,29 @@ def tags_that_were_mirrored():
     mirror("dfs://tagged/not-yet", copied=0)
 
 
+def modes_that_changed_in_place():
+    def chmod(cluster, key, mode):
+        with tempfile.TemporaryDirectory() as folder:
+            cluster.run("sync", "dfs://modes/", folder)
+            os.chmod(f"{folder}/{key}", mode)
+            cluster.run("sync", folder, "dfs://modes/")
+
+    def states(cluster):
+        files = [cluster.run("stat", f"dfs://modes/{key}") for key in "abc"]
+        return [file["version"] for file in files], [file["user_metadata"].get("mode") for file in files]
+
+    mirrored("modes", SIX)
+    at_site, at_standby = states(site)[0], states(standby)[0]
+    chmod(site, "a", 0o700)
+    mirror("modes", tagged=1, copied=0)
+    chmod(site, "b", 0o710)
+    chmod(standby, "c", 0o750)
+    fail_back("modes", tagged=1, changed_at_site=1, copied=0, conflicts=0)
+    mirror("modes", tagged=1, copied=0)
+    modes = ["100700", "100710", "100750"]
+    assert (states(site), states(standby)) == ((at_site, modes), (at_standby, modes))
+
+
 def deleted_on_both_sides_in_turn():
     """An old delete at the site does not explain the standby's."""
     mirrored("in-turn", SIX)
@@ -400,6 +423,7 @@ CASES = [
     edits_that_keep_the_marker,
     undone_at_the_standby,
     tags_that_were_mirrored,
+    modes_that_changed_in_place,
     deleted_on_both_sides_in_turn,
     purged_at_the_standby,
     emptied_site,

@@ -9,6 +9,7 @@ pub(super) struct KeyChanges {
     pub put_unix_ms: u64,
     pub deleted: u64,
     pub deleted_unix_ms: u64,
+    /// Of tags or attributes.
     pub tagged: u64,
     /// The first put since the last delete, or else in the feed.
     pub created: u64,
@@ -56,7 +57,9 @@ impl KeyChanges {
                 });
                 (self.deleted, self.deleted_unix_ms) = (change.position, change.unix_ms);
             }
-            (_, FileChangeCause::Tag | FileChangeCause::Untag) => self.tagged = change.position,
+            (_, FileChangeCause::Tag | FileChangeCause::Untag | FileChangeCause::Attributes) => {
+                self.tagged = change.position
+            }
             _ => {}
         }
     }

@@ -4,6 +4,7 @@
 //! long either side was away. One rule protects the data: **a file is replaced or deleted only if the other cluster is known to
 //! have had it** (`history.rs`). Every change is conditional on the version that was listed.
 
+mod attributes;
 mod checkpoint;
 mod delete_guard;
 mod fail_back;

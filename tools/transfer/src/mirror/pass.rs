@@ -10,7 +10,6 @@ use tool_kit::address::Address;
 use tool_kit::not_found::nothing_under;
 use tool_kit::{CliError, Exit, Reporter};
 
-use super::MirrorOptions;
 use super::checkpoint::{Checkpoint, CheckpointFile, Synced};
 use super::delete_guard::RecentDeletes;
 use super::failover::Failover;
@@ -19,6 +18,7 @@ use super::marker::Markers;
 use super::plan::{Action, MirrorRules};
 use super::report::{PassReport, SOURCE_DIVERGED, stop};
 use super::survey::{Change, Comparison, Survey, diverged};
+use super::{MirrorOptions, attributes};
 
 pub(super) struct Pass<'a> {
     pub source: &'a Client,
@@ -209,7 +209,14 @@ impl Pass<'_> {
             Some(Action::Copy | Action::StaleSource) => {
                 return self.copy(comparison, change, change.file.as_ref().map_or(0, |file| file.size)).await;
             }
-            Some(Action::SetTags) => {
+            Some(Action::Relabel) => {
+                let (Some(file), Some(copy)) = (&change.file, copy) else { return Ok(None) };
+                if !attributes::align(self.destination, file, copy).await? {
+                    return self.copy(comparison, change, file.size).await;
+                }
+                if file.tags == copy.tags {
+                    return Ok(change.action);
+                }
                 // A listing shows no tags to a caller who may not read them, while this call fails.
                 let tags = match self.source.tags(path).await {
                     Err(error) if error.code == ErrorCode::NotFound => return Ok(None),

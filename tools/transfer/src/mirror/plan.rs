@@ -2,12 +2,14 @@
 
 use dfs_client::v1::FileInfo;
 
+use super::attributes;
 use super::marker::Markers;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Action {
     Copy,
-    SetTags,
+    /// Sets tags and attributes in place.
+    Relabel,
     Delete,
     /// The destination has a file that is not this mirror's.
     Conflict,
@@ -30,7 +32,7 @@ impl MirrorRules {
         let Some(source) = source else { return (self.delete && copied.is_some()).then_some(Action::Delete) };
         match (copied, self.reverse.copied_version(source)) {
             (Some(version), _) if version == source.version => {
-                (source.tags != copy.tags).then_some(Action::SetTags)
+                (source.tags != copy.tags || attributes::differ(source, copy)).then_some(Action::Relabel)
             }
             (Some(_), _) => Some(Action::Copy),
             (None, Some(original)) if original != copy.version => Some(Action::StaleSource),
@@ -72,8 +74,18 @@ mod tests {
         assert_eq!([4, 5, 6].map(file).map(action), [Some(Action::Copy), None, Some(Action::Copy)]);
         assert_eq!(
             action(FileInfo { tags: [("a".into(), "b".into())].into(), ..file(5) }),
-            Some(Action::SetTags)
+            Some(Action::Relabel)
         );
+    }
+
+    #[test]
+    fn a_copy_follows_a_mode_that_changed_in_place() {
+        let mode = ("mode".to_owned(), "100755".to_owned());
+        let source = FileInfo { user_metadata: [mode.clone()].into(), attributes_position: 8, ..file(5) };
+        let mut copy = copy_from(1, 5);
+        assert_eq!(rules(1, false, false).action(Some(&source), Some(&copy)), Some(Action::Relabel));
+        copy.user_metadata.extend([mode]);
+        assert_eq!(rules(1, false, false).action(Some(&source), Some(&copy)), None);
     }
 
     #[test]

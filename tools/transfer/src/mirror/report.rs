@@ -60,7 +60,7 @@ impl PassReport {
             Ok(None | Some(Action::Conflict | Action::StaleSource)) => {
                 self.unchanged += u64::from(source.is_some())
             }
-            Ok(Some(Action::SetTags)) => self.tagged += 1,
+            Ok(Some(Action::Relabel)) => self.tagged += 1,
             Ok(Some(Action::Delete)) => self.deleted += 1,
             Ok(Some(Action::Copy)) => {
                 self.copied += 1;

@@ -144,7 +144,7 @@ impl Comparison<'_> {
 
     async fn compare(&self, path: String, (file, copy): FilePair) -> Result<Change, CliError> {
         let mut action = self.rules.action(file.as_ref(), copy.as_ref());
-        if let (None | Some(Action::SetTags), Some(file), Some(copy)) = (action, &file, &copy) {
+        if let (None | Some(Action::Relabel), Some(file), Some(copy)) = (action, &file, &copy) {
             // A fail-back trusts the markers of all copies that a clean pass has seen, so a newer one is compared.
             let is_same = if self.synced.is_some_and(|synced| copy.version > synced.destination_position) {
                 is_unedited_copy((self.source, file), (self.destination, copy)).await

@@ -4,11 +4,13 @@
 //! Without a base, a difference is a conflict, and both sides are kept.
 
 use dfs_client::ErrorCode;
+use dfs_client::attributes::NAMES;
 use dfs_client::v1::{self, FileInfo};
 use dfs_types::ids::hex;
 use tool_kit::CliError;
 use tool_kit::address::Address;
 
+use crate::mirror::attributes;
 use crate::mirror::checkpoint::{Checkpoint, Synced, Verified};
 use crate::mirror::files::{Side, is_copy_of, is_unedited_copy, same_content};
 use crate::mirror::history::{FeedSummary, History};
@@ -20,7 +22,8 @@ pub(super) enum Step {
     Unchanged,
     /// Only the site has changed or deleted it. That is for the mirror to pass on.
     SiteIsNewer,
-    SetTags,
+    /// Sets tags and attributes in place.
+    Relabel,
     /// Both have the same, and the standby's file lacks the marker.
     Mark,
     Send,
@@ -92,14 +95,15 @@ impl<'a> Merge<'a> {
         let put = self.standby_changes.of(&copy.path).put;
         let predates_pass =
             self.synced.as_ref().is_some_and(|synced| copy.version.max(put) <= synced.destination_position);
-        if let Some(file) = file.filter(|file| copied == Some(file.version) && same_metadata(file, copy)) {
+        if let Some(file) = file.filter(|file| copied == Some(file.version) && same_but_in_place(file, copy))
+        {
             let is_same = if predates_pass {
                 is_copy_of((site, file), (standby, copy)).await?
             } else {
                 is_unedited_copy((site, file), (standby, copy)).await?
             };
             if is_same {
-                return Ok(self.merge_tags(file, copy));
+                return Ok(self.merge_in_place(file, copy));
             }
         }
         if file.is_none() && (copied.is_none() || self.undelete) {
@@ -213,9 +217,9 @@ impl<'a> Merge<'a> {
         Ok(is_same.then_some((before.copy.version, left.put)))
     }
 
-    /// Tags change without a new version, so only the feeds know who changed them.
-    fn merge_tags(&self, file: &FileInfo, copy: &FileInfo) -> Step {
-        if file.tags == copy.tags {
+    /// Tags and attributes change without a new version, so only the feeds know who changed them.
+    fn merge_in_place(&self, file: &FileInfo, copy: &FileInfo) -> Step {
+        if !differ_in_place(file, copy) {
             return Step::Unchanged;
         }
         let at_standby = self.standby_changes.of(&copy.path).tagged;
@@ -227,7 +231,7 @@ impl<'a> Merge<'a> {
         }
         match tagged {
             (true, false) => Step::SiteIsNewer,
-            (false, true) => Step::SetTags,
+            (false, true) => Step::Relabel,
             _ => Step::KeepBoth,
         }
     }
@@ -239,7 +243,7 @@ impl<'a> Merge<'a> {
     /// Whether the site's file is the base, or came before it in a history that the site has lost.
     async fn is_behind(&self, file: &FileInfo, base: &Base) -> Result<bool, CliError> {
         let copy = (self.standby.side, &base.copy);
-        if file.tags != base.copy.tags && self.was_tagged(file) {
+        if differ_in_place(file, &base.copy) && self.was_tagged(file) {
             return Ok(false);
         }
         if file.version == base.version {
@@ -287,6 +291,23 @@ impl<'a> Merge<'a> {
             }
         }
         Ok(None)
+    }
+}
+
+fn differ_in_place(file: &FileInfo, copy: &FileInfo) -> bool {
+    file.tags != copy.tags || attributes::differ(file, copy)
+}
+
+/// [`same_metadata`], except for attributes that were changed in place.
+fn same_but_in_place(file: &FileInfo, copy: &FileInfo) -> bool {
+    let without = |file: &FileInfo| {
+        let mut file = file.clone();
+        file.user_metadata.retain(|name, _| !NAMES.contains(&name.as_str()));
+        file
+    };
+    match attributes::differ(file, copy) {
+        true => same_metadata(&without(file), &without(copy)),
+        false => same_metadata(file, copy),
     }
 }
 

@@ -45,7 +45,7 @@ impl FailBackReport {
             Step::Unchanged | Step::Mark => self.unchanged += 1,
             Step::SiteIsNewer if file.is_some() => self.changed_at_site += 1,
             Step::SiteIsNewer => self.deleted_at_site += 1,
-            Step::SetTags => self.tagged += 1,
+            Step::Relabel => self.tagged += 1,
             Step::Send | Step::KeepBoth => {
                 self.copied += 1;
                 self.bytes += copy.size;

@@ -6,6 +6,7 @@ use dfs_types::limits::MAX_KEY_BYTES;
 use tool_kit::CliError;
 
 use super::merge::Step;
+use crate::mirror::attributes;
 use crate::mirror::files::{Side, Transfers, same_content};
 use crate::mirror::marker::{Markers, metadata_with};
 use crate::mirror::report::stop;
@@ -38,7 +39,15 @@ impl Steps<'_> {
         match step {
             _ if self.dry_run => {}
             Step::Unchanged | Step::SiteIsNewer => {}
-            Step::SetTags => {
+            Step::Relabel => {
+                let Some(file) = file else { return Ok(None) };
+                let aligned = attributes::align(self.site.client, copy, file).await;
+                if !aligned.map_err(|error| self.site.error(error))? {
+                    return self.send(copy, listed).await.map(Some);
+                }
+                if file.tags == copy.tags {
+                    return Ok(None);
+                }
                 let tags =
                     self.standby.client.tags(&copy.path).await.map_err(|error| self.standby.error(error))?;
                 let tagged =
