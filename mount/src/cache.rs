@@ -173,6 +173,10 @@ impl NameCache {
         }
     }
 
+    pub fn is_live(&self) -> bool {
+        self.is_live
+    }
+
     pub fn modified_ns(&self, directory: &str) -> Option<i128> {
         self.modified_ns.get(directory).copied()
     }
@@ -225,7 +229,7 @@ mod tests {
     use super::*;
 
     fn put(key: &str, position: u64) -> Change {
-        Change { key: key.to_owned(), position, is_delete: false }
+        Change { key: key.to_owned(), position, ..Change::default() }
     }
 
     #[test]

@@ -27,12 +27,19 @@ pub(crate) struct Inode {
     pub attr: Attr,
     /// What the path has in the cluster, or its marker. 0: nothing.
     pub version: u64,
+    pub file_id: Vec<u8>,
+    /// The position of the last change in the feed that gave the path another version.
+    pub changed_at: u64,
     /// Older sightings of the path say nothing about this inode.
     pub position: u64,
     pub lookups: u64,
     pub opens: u32,
     /// It was deleted or replaced through this mount, so what is written to it is not kept.
     pub is_removed: bool,
+    /// When another client's rename has moved it. A directory is of no use then.
+    pub moved_at: Option<Instant>,
+    /// A rename has changed `path`, and `state` does not know yet.
+    pub is_relocated: bool,
     /// Its path may have a newer version or other attributes.
     pub is_outdated: bool,
     /// The kernel may have pages or the size of an earlier version.
@@ -54,7 +61,7 @@ impl Inode {
             let is_same =
                 state.base().is_some_and(|base| base.size == object.size && lineage::extends(object, base));
             self.has_stale_pages |= !is_same;
-            (self.attr, self.version) = (attr, object.version);
+            (self.attr, self.file_id, self.version) = (attr, object.file_id.clone(), object.version);
             state.replace_base(Arc::clone(object));
         } else if position >= self.position && attr.kind == self.attr.kind && attr.differs_from(&self.attr) {
             self.attr = Attr { ctime_ns: now_ns(), ..attr };
@@ -70,6 +77,8 @@ pub(crate) struct Backlog {
     pub spool_bytes: u64,
     pub error: Option<String>,
     pub failures: u32,
+    /// When the draft was begun. None for that of an earlier mount.
+    pub begun: Option<Instant>,
     /// None: a close or a release will commit it.
     pub retry_at: Option<Instant>,
 }
@@ -95,6 +104,10 @@ impl Inodes {
 
     pub fn get(&mut self, number: u64) -> Result<&mut Inode> {
         self.by_number.get_mut(&number).ok_or(Errno(libc::ESTALE))
+    }
+
+    pub fn path(&self, number: u64) -> Option<&str> {
+        self.by_number.get(&number).map(|inode| inode.path.as_str())
     }
 
     pub fn at(&self, path: &str) -> Option<u64> {
@@ -135,6 +148,10 @@ impl Inodes {
             lookups: 0,
             opens: 0,
             is_removed: false,
+            file_id: object.as_ref().map(|object| object.file_id.clone()).unwrap_or_default(),
+            changed_at: 0,
+            moved_at: None,
+            is_relocated: false,
             is_outdated: false,
             has_stale_pages: false,
             state: Arc::new(Mutex::new(FileState::of(object))),

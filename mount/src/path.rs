@@ -20,3 +20,9 @@ pub(crate) fn split(path: &str) -> (&str, &str) {
 pub(crate) fn is_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && name.len() <= MAX_NAME_BYTES
 }
+
+/// Whether the path is this directory, or lies in it at any depth.
+pub(crate) fn is_within(path: &str, directory: &str) -> bool {
+    path.strip_prefix(directory)
+        .is_some_and(|rest| directory.is_empty() || rest.is_empty() || rest.starts_with('/'))
+}

@@ -102,10 +102,21 @@ pub(crate) enum Mutation<'a> {
 }
 
 /// An entry of the change feed.
+#[derive(Clone, Default)]
 pub(crate) struct Change {
     pub key: String,
     pub position: u64,
     pub is_delete: bool,
+    pub is_rename: bool,
+    /// For a delete, of the file that had the key.
+    pub file_id: Vec<u8>,
+    pub version: u64,
+}
+
+pub(crate) struct FeedPage {
+    pub changes: Vec<Change>,
+    pub cursor: u64,
+    pub has_more: bool,
 }
 
 /// What is stored, and the quota.
@@ -130,6 +141,8 @@ pub(crate) trait Store: Send + Sync {
     async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed>;
     /// `expected` is 0 if the size is unknown.
     async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>>;
+    /// The changes behind a cursor. It does not wait for any.
+    async fn changes(&self, after: u64) -> StoreResult<FeedPage>;
     async fn usage(&self) -> StoreResult<Usage>;
     /// Ends the share links to this prefix and to those below it. Fails if one is left.
     async fn end_links(&self, prefix: &str) -> StoreResult<()>;

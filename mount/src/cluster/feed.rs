@@ -27,9 +27,7 @@ pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
                 if std::mem::take(&mut is_new) {
                     fs.restart_feed(page.cursor);
                 }
-                let changes: Vec<_> =
-                    page.changes.iter().filter_map(|change| relative(&cluster, change)).collect();
-                fs.apply_changes(&changes, page.cursor);
+                fs.apply_changes(&changes_in(&cluster, &page), page.cursor);
                 if !page.more {
                     fs.set_feed_live(true);
                     gauge!(FEED_LIVE).set(1.0);
@@ -64,10 +62,17 @@ pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
     }
 }
 
+pub(super) fn changes_in(cluster: &Cluster, page: &v1::ListChangesResponse) -> Vec<Change> {
+    page.changes.iter().filter_map(|change| relative(cluster, change)).collect()
+}
+
 fn relative(cluster: &Cluster, change: &v1::FileChange) -> Option<Change> {
     Some(Change {
         key: change.key.strip_prefix(&cluster.prefix)?.to_owned(),
         position: change.position,
         is_delete: change.kind() == v1::FileChangeKind::Delete,
+        is_rename: change.cause() == v1::FileChangeCause::Rename,
+        file_id: change.file_id.to_vec(),
+        version: change.version,
     })
 }

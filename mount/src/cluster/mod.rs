@@ -16,7 +16,9 @@ use self::content::ClusterContent;
 pub(crate) use self::feed::follow;
 use self::upload::ClusterUpload;
 use crate::options::MountOptions;
-use crate::store::{Committed, Content, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage};
+use crate::store::{
+    Committed, Content, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
+};
 
 #[derive(Clone)]
 pub(crate) struct Cluster {
@@ -126,6 +128,11 @@ impl Store for Cluster {
     async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>> {
         let writer = self.client.write(&self.path(key), expected, None).await?;
         Ok(Box::new(ClusterUpload::new(writer, Vec::new(), self.upload_memory.clone())))
+    }
+
+    async fn changes(&self, after: u64) -> StoreResult<FeedPage> {
+        let page = self.client.watch(&self.bucket, &self.prefix, Some(after)).read().await?;
+        Ok(FeedPage { changes: feed::changes_in(self, &page), cursor: page.cursor, has_more: page.more })
     }
 
     async fn end_links(&self, prefix: &str) -> StoreResult<()> {

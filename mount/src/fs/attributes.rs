@@ -55,17 +55,17 @@ impl FileSystem {
             // An inode from a listing does not have its marker's attributes yet.
             self.getattr(number).await?;
         }
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         self.recognize_commit(number, &mut state).await;
         check_not_interrupted()?;
         if let Some(size) = change.size {
             if handle == 0 {
                 self.check_may_write(&self.path(number)?).await?;
-            }
-            if handle == 0 && state.draft.is_none() {
-                let first_try = self.first_try(&self.path(number)?, 0);
-                self.pin_current(number, &mut state, 0, first_try).await?;
+                let first_try = self.first_try(number, 0)?;
+                if state.draft.is_none() {
+                    self.pin_current(number, &mut state, 0, first_try).await?;
+                }
             }
             self.resize(number, &mut state, handle, size).await?;
         }
@@ -166,6 +166,9 @@ impl FileSystem {
     }
 
     async fn relabel_directory(&self, number: u64, path: &str, attr: Attr) -> Result<()> {
+        if self.tree().inodes.get(number)?.moved_at.is_some() {
+            return Err(Errno(libc::ESTALE));
+        }
         let labels = match self.resolve(path).await?.node {
             Node::Directory(Some(marker)) => {
                 // An object with content whose key ends with a slash is not ours to replace.
@@ -173,6 +176,9 @@ impl FileSystem {
                     return Err(Errno(libc::EPERM));
                 }
                 attr.label(&marker.labels)
+            }
+            Node::Missing | Node::File(_) if self.tree().inodes.dirty_below(path).is_empty() => {
+                return Err(Errno(libc::ESTALE));
             }
             _ => attr.label(&Labels::default()),
         };

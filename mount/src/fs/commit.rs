@@ -28,6 +28,8 @@ use crate::telemetry::{COMMITS, UPLOADED_BYTES};
 const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
 /// How long the SDK tries before it reports an outage.
 const SDK_PATIENCE: Duration = Duration::from_secs(30);
+/// A draft that is younger was written at the same time as any rename that its creation has not seen.
+const AS_CURRENT: Duration = Duration::from_millis(3);
 /// After a refusal to drop a version. The key can be replaced by one that may.
 const DROP_BACKOFF: Duration = Duration::from_secs(3600);
 
@@ -90,6 +92,16 @@ impl FileState {
 impl FileSystem {
     /// A lost race is no error here: it sets `has_lost`, and the inode has the path of the conflict copy.
     pub(super) async fn commit(&self, number: u64, state: &mut FileState, patience: Patience) -> Result<()> {
+        // No condition keeps a new file from bringing back a folder that another client has renamed.
+        let is_new = state
+            .draft
+            .as_ref()
+            .is_some_and(|draft| draft.journal.if_version == 0 && draft.journal.key.contains('/'));
+        let begun = self.tree().inodes.dirty.get(&number).and_then(|backlog| backlog.begun);
+        if is_new && begun.is_some_and(|begun| begun.elapsed() > AS_CURRENT) {
+            self.catch_up().await;
+            self.relocate(number, state);
+        }
         let (attr, is_removed) =
             self.tree().inodes.get(number).map(|inode| (inode.attr, inode.is_removed))?;
         let Some(draft) = state.draft.as_mut().filter(|_| !is_removed) else { return Ok(()) };
@@ -338,7 +350,13 @@ impl FileSystem {
         {
             let mut tree = self.tree();
             let inode = tree.inodes.get(number)?;
-            (inode.version, inode.position) = (committed.version, committed.position);
+            (inode.file_id, inode.version, inode.position) =
+                (committed.file_id, committed.version, committed.position);
+            // The commit has overtaken a rename.
+            inode.is_relocated = false;
+            if inode.path != key {
+                tree.inodes.rename(number, &key, committed.position);
+            }
             tree.record(&key, Node::File(object), committed.position);
         }
         self.discard(number, state);

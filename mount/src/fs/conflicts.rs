@@ -22,6 +22,10 @@ pub(super) fn needless() -> DfsError {
 impl FileSystem {
     /// Gives the draft the target for its next attempt.
     pub(super) async fn resolve_race(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+        self.catch_up().await;
+        if self.relocate(number, state) {
+            return Ok(());
+        }
         let draft = state.draft.as_mut().expect("only drafts are committed");
         let key = draft.journal.key.clone();
         // Unknown for the edit of an earlier mount.
@@ -34,7 +38,7 @@ impl FileSystem {
             if let Some(current) = current.filter(|current| self.is_only_touched(&expected, current)) {
                 draft.retarget(&key, current.version).map_err(of_spool)?;
                 if let Ok(inode) = self.tree().inodes.get(number) {
-                    inode.version = current.version;
+                    (inode.file_id, inode.version) = (current.file_id.clone(), current.version);
                 }
                 (state.base, state.interim) = (Some(Arc::new(current)), None);
                 return Ok(());

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use dfs_client::{DfsError, ErrorCode, Writer};
@@ -55,8 +56,8 @@ impl FileSystem {
         if data.is_empty() {
             return Ok(());
         }
-        let _moves = self.moves.read().await;
         self.make_room(number, data.len() as u64 + EXTENT_COST).await?;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         self.recognize_commit(number, &mut state).await;
         let offset = at.unwrap_or(self.attr(number)?.size);
@@ -74,7 +75,7 @@ impl FileSystem {
 
     /// `fallocate`: the file is at least so long. No space is reserved.
     pub async fn extend(&self, number: u64, handle: u64, size: u64) -> Result<()> {
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         if size > self.attr(number)?.size {
             self.recognize_commit(number, &mut state).await;
@@ -90,7 +91,7 @@ impl FileSystem {
     /// `EOPNOTSUPP` for any other range. The kernel then reads and writes.
     pub async fn copy_range(&self, from: u64, to: u64, handle: u64, offset: u64, length: u64) -> Result<u64> {
         const UNSUPPORTED: Errno = Errno(libc::EOPNOTSUPP);
-        let _moves = self.moves.read().await;
+        let _claim = self.claim_all(vec![(from, None), (to, None)]).await;
         let (source, pin) = {
             let mut state = self.state(from).await?;
             // A writer's next commit may drop the version.
@@ -171,7 +172,9 @@ impl FileSystem {
         let inode = tree.inodes.get(number)?;
         (inode.attr.size, inode.attr.mtime_ns, inode.attr.ctime_ns) = (size, time_ns, time_ns);
         if !inode.is_removed {
-            tree.inodes.dirty.entry(number).or_default().spool_bytes = cost;
+            let backlog = tree.inodes.dirty.entry(number).or_default();
+            backlog.spool_bytes = cost;
+            backlog.begun.get_or_insert_with(Instant::now);
         }
         Ok(())
     }
@@ -247,6 +250,7 @@ impl FileSystem {
                     "the spool is full of files that cannot be committed, or that are deleted and still open";
                 return Err(DfsError::new(ErrorCode::NoSpace, message).into());
             };
+            let _claim = self.claim(number).await;
             let Ok(mut state) = self.state(number).await else { continue };
             if self.spool.used() + bytes <= self.options.spool_bytes {
                 break;

@@ -95,13 +95,14 @@ impl FileSystem {
     pub async fn open(&self, number: u64, access: Access, thread: u32) -> Result<u64> {
         let writes = access != Access::Read;
         let path = self.path(number)?;
-        let first_try = self.first_try(&path, thread);
+
         if writes {
             self.check_writable()?;
             self.check_may_write(&path).await?;
         }
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
+        let first_try = self.first_try(number, thread)?;
         if state.is_partial {
             return Err(Errno(libc::ESTALE));
         }
@@ -148,7 +149,7 @@ impl FileSystem {
         if !writes(handle) {
             return Ok(());
         }
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         if state.is_due_for(handle) && is_last.await {
             self.commit(number, &mut state, Patience::Caller).await?;
@@ -157,7 +158,7 @@ impl FileSystem {
     }
 
     pub async fn fsync(&self, number: u64, handle: u64) -> Result<()> {
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         self.commit(number, &mut state, Patience::Caller).await?;
         state.check_not_lost(handle)
@@ -165,7 +166,7 @@ impl FileSystem {
 
     /// The end of a handle. No caller waits for it, and the kernel may have forgotten the inode already.
     pub async fn release(&self, number: u64, handle: u64) {
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let Ok(mut state) = self.state(number).await else { return };
         if writes(handle) {
             state.writers.remove(&handle);

@@ -17,7 +17,7 @@ use crate::store::{Committed, Mutation, Object, StoreResult};
 /// The file in the cluster that has what a draft has written so far. The draft is an edit of it, so its commit sends no chunk
 /// again, and is conditional like any other.
 pub(super) struct StagedFragment {
-    key: String,
+    pub key: String,
     /// None before its first commit.
     object: Option<Arc<Object>>,
 }

@@ -40,7 +40,9 @@ impl FileSystem {
     async fn find(&self, parent: u64, name: &str) -> Result<Stat> {
         loop {
             let path = self.child(parent, name)?;
-            let seen = self.resolve(&path).await?;
+            let seen = self.resolve_current(&path).await?;
+            // The feed may have told that the directory has moved.
+            self.child(parent, name)?;
             let mut tree = self.tree();
             // Otherwise the parent has moved meanwhile.
             if tree.inodes.get(parent)?.path == path::split(&path).0 {
@@ -116,6 +118,20 @@ impl FileSystem {
             entries.push(DirEntry { next: place + 1, name: name.clone(), stat });
         }
         Ok((own, entries))
+    }
+
+    /// Like [`Self::resolve`], but a miss is never older than this call, and neither is what is known of its directory.
+    async fn resolve_current(&self, path: &str) -> Result<Sighting> {
+        let was_cached = !self.options.strict && self.tree().cache.get(path, Instant::now()).is_some();
+        let seen = self.resolve(path).await?;
+        if !matches!(seen.node, Node::Missing) {
+            return Ok(seen);
+        }
+        match (self.catch_up().await, was_cached) {
+            (true, true) => self.resolve(path).await,
+            (false, true) => self.query(path).await,
+            (_, false) => Ok(seen),
+        }
     }
 
     /// What a name is, from the cache if it knows.

@@ -1,6 +1,6 @@
 //! The file system: the calls of the kernel, by inode number, over a [`Store`]. It knows neither FUSE nor the network.
 //!
-//! Locks, in the order in which they are taken: `moves`, the states of inodes (the lower number first), `tree`. No lock is
+//! Locks, in the order in which they are taken: a guard of `moves`, the states of inodes (the lower number first), `tree`. No lock is
 //! held while the kernel is notified. A call must run to its end: do not drop its future.
 
 mod attributes;
@@ -8,10 +8,12 @@ mod calls;
 mod commit;
 mod conflicts;
 mod content;
+mod feed;
 mod files;
 mod fragments;
 mod links;
 mod lookup;
+mod moves;
 mod names;
 mod rename;
 mod retry;
@@ -28,7 +30,7 @@ use std::time::{Duration, Instant};
 use dfs_client::{DfsError, ErrorCode};
 use dfs_types::Backoff;
 use dfs_types::limits::MAX_KEY_BYTES;
-use tokio::sync::{Notify, OwnedMutexGuard, RwLock, Semaphore};
+use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 
 pub(crate) use self::attributes::AttrChange;
 use self::calls::check_not_interrupted;
@@ -42,7 +44,7 @@ use crate::inodes::Inodes;
 use crate::options::MountOptions;
 use crate::path;
 use crate::spool::Spool;
-use crate::store::{Change, Store, StoreResult, Usage};
+use crate::store::{Store, StoreResult, Usage};
 
 const BACKOFF: Backoff = Backoff::from_millis(50, 1000);
 /// Chunks that are read from the spool at once, before they count in the memory of transfers.
@@ -69,6 +71,9 @@ pub(crate) struct Invalidation {
 struct Tree {
     inodes: Inodes,
     cache: NameCache,
+    moves: moves::Moves,
+    /// The changes up to here are applied.
+    feed_cursor: u64,
 }
 
 impl Tree {
@@ -91,8 +96,9 @@ pub(crate) struct FileSystem {
     /// The user and the group of this process.
     owner: (u32, u32),
     tree: Mutex<Tree>,
-    /// Shared by whatever uses a path in a mutation. The rename of a folder has it alone.
-    moves: RwLock<()>,
+    moves_changed: Notify,
+    /// When the last read of the feed that a call has waited for began.
+    caught_up: tokio::sync::Mutex<Option<Instant>>,
     /// By handle.
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread.
@@ -125,8 +131,14 @@ impl FileSystem {
             store,
             spool,
             owner: (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw()),
-            tree: Mutex::new(Tree { inodes, cache: NameCache::default() }),
-            moves: RwLock::new(()),
+            tree: Mutex::new(Tree {
+                inodes,
+                cache: NameCache::default(),
+                moves: moves::Moves::default(),
+                feed_cursor: 0,
+            }),
+            moves_changed: Notify::new(),
+            caught_up: tokio::sync::Mutex::default(),
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
             pending_links: Mutex::default(),
@@ -138,37 +150,6 @@ impl FileSystem {
             drop_refused: Arc::default(),
             invalidations,
         }
-    }
-
-    /// Takes in a page of the change feed.
-    pub fn apply_changes(&self, changes: &[Change], cursor: u64) {
-        let (mut tree, now, time_ns) = (self.tree(), Instant::now(), now_ns());
-        for change in changes {
-            for path in tree.cache.apply(change, now, time_ns) {
-                let Some(number) = tree.inodes.at(&path) else { continue };
-                // To invalidate a directory would cut off the processes that work in it. Its entry expires within a second.
-                let is_file = tree.inodes.get(number).is_ok_and(|inode| inode.attr.kind != Kind::Directory);
-                if let Ok(inode) = tree.inodes.get(number) {
-                    inode.is_outdated = is_file;
-                }
-                if is_file && !tree.inodes.dirty.contains_key(&number) {
-                    self.invalidate(&tree, &path);
-                }
-            }
-        }
-        tree.cache.position = tree.cache.position.max(cursor);
-    }
-
-    /// Says whether the feed is followed without a gap.
-    pub fn set_feed_live(&self, is_live: bool) {
-        self.tree().cache.set_live(is_live, now_ns());
-    }
-
-    /// The feed begins anew at this cursor, which after a restore of the cluster is lower than those before.
-    pub fn restart_feed(&self, cursor: u64) {
-        let mut tree = self.tree();
-        tree.cache.position = cursor;
-        tree.cache.clear();
     }
 
     pub fn forget(&self, number: u64, lookups: u64) {
@@ -199,7 +180,9 @@ impl FileSystem {
 
     async fn state(&self, number: u64) -> Result<OwnedMutexGuard<FileState>> {
         let state = Arc::clone(&self.tree().inodes.get(number)?.state);
-        Ok(state.lock_owned().await)
+        let mut state = state.lock_owned().await;
+        self.relocate(number, &mut state);
+        Ok(state)
     }
 
     fn path(&self, number: u64) -> Result<String> {
@@ -207,7 +190,14 @@ impl FileSystem {
     }
 
     fn child(&self, parent: u64, name: &str) -> Result<String> {
-        let path = path::join(&self.path(parent)?, name);
+        let path = {
+            let mut tree = self.tree();
+            let directory = tree.inodes.get(parent)?;
+            if directory.moved_at.is_some() {
+                return Err(Errno(libc::ESTALE));
+            }
+            path::join(&directory.path, name)
+        };
         if name.len() > path::MAX_NAME_BYTES || !self.fits(&path) {
             return Err(Errno(libc::ENAMETOOLONG));
         }

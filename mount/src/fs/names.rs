@@ -41,16 +41,15 @@ impl FileSystem {
         is_exclusive: bool,
     ) -> Result<(Stat, u64)> {
         self.check_writable()?;
-        let _moves = self.moves.read().await;
-        let (path, attr) = (self.child(parent, name)?, self.new_attr(parent, Kind::File, new)?);
+        let _claim = self.claim_names(&[(parent, name)]).await;
+        let (path, attr) = (self.new_child(parent, name).await?, self.new_attr(parent, Kind::File, new)?);
         let handle = self.new_handle(true);
         let (stat, is_permanent) = if is_exclusive {
             self.put_node(&path, attr, Bytes::new()).await?
         } else {
             self.check_may_write(&path).await?;
-            // The kernel has a miss that may be a minute old. Otherwise the whole write would end as a conflict copy.
-            if self.patiently(|| self.store.stat(&path)).await?.is_some() {
-                self.tree().cache.doubt(&path, Instant::now());
+            // The kernel's lookup has just brought the cache up to date.
+            if !matches!(self.resolve(&path).await?.node, Node::Missing) {
                 return Err(Errno(libc::ESTALE));
             }
             check_not_interrupted()?;
@@ -78,17 +77,17 @@ impl FileSystem {
         if target.len() as u64 > MAX_TARGET_BYTES {
             return Err(Errno(libc::ENAMETOOLONG));
         }
-        let _moves = self.moves.read().await;
+        let _claim = self.claim_names(&[(parent, name)]).await;
         let attr = Attr { size: target.len() as u64, ..self.new_attr(parent, Kind::Symlink, new)? };
-        let (stat, _) = self.put_node(&self.child(parent, name)?, attr, target.clone()).await?;
+        let (stat, _) = self.put_node(&self.new_child(parent, name).await?, attr, target.clone()).await?;
         self.state(stat.number).await?.pin = Some(Arc::new(target) as Arc<dyn Content>);
         Ok(stat)
     }
 
     pub async fn mkdir(&self, parent: u64, name: &str, new: NewNode) -> Result<Stat> {
         self.check_writable()?;
-        let _moves = self.moves.read().await;
-        let path = self.child(parent, name)?;
+        let _claim = self.claim_names(&[(parent, name)]).await;
+        let path = self.new_child(parent, name).await?;
         // The marker's condition sees neither a file of this name nor keys inside.
         let seen = self.query(&path).await?;
         if !matches!(seen.node, Node::Missing) {
@@ -104,7 +103,7 @@ impl FileSystem {
     /// Open handles keep the content, and what they write is not committed.
     pub async fn unlink(&self, parent: u64, name: &str) -> Result<()> {
         self.check_writable()?;
-        let _moves = self.moves.read().await;
+        let _claim = self.claim_names(&[(parent, name)]).await;
         let path = self.child(parent, name)?;
         let mut held = self.state_at(&path).await;
         let version = if let Some((number, state)) = &mut held {
@@ -129,7 +128,7 @@ impl FileSystem {
 
     pub async fn rmdir(&self, parent: u64, name: &str) -> Result<()> {
         self.check_writable()?;
-        let _moves = self.moves.read().await;
+        let _claim = self.claim_names(&[(parent, name)]).await;
         let path = self.child(parent, name)?;
         let (marker, has_drafts) = (path::prefix(&path), !self.tree().inodes.dirty_below(&path).is_empty());
         let keys = self.first_keys(&marker, KEYS_TO_NAME).await?;
@@ -175,6 +174,16 @@ impl FileSystem {
         outcome
     }
 
+    /// The path for a new name, which must not bring back a directory that another client has renamed or removed.
+    pub(super) async fn new_child(&self, parent: u64, name: &str) -> Result<String> {
+        let path = self.child(parent, name)?;
+        let directory = path::split(&path).0;
+        let exists = directory.is_empty()
+            || self.resolve(directory).await?.node.is_directory()
+            || !self.tree().inodes.dirty_below(directory).is_empty();
+        if exists { Ok(path) } else { Err(Errno(libc::ESTALE)) }
+    }
+
     /// The inode of a path, locked.
     async fn state_at(&self, path: &str) -> Option<(u64, OwnedMutexGuard<FileState>)> {
         let number = self.tree().inodes.at(path)?;
@@ -216,6 +225,11 @@ impl FileSystem {
         }
         let marker = path::prefix(directory);
         if self.first_keys(&marker, 1).await.is_ok_and(|keys| keys.is_empty()) {
+            // Another client may have renamed it.
+            self.catch_up().await;
+            if self.tree().inodes.at(directory).is_none() {
+                return;
+            }
             let labels =
                 Attr::new(Kind::Directory, self.options.dir_mode, now_ns()).label(&Labels::default());
             // The removal has succeeded, whatever becomes of this.

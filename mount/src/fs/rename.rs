@@ -1,4 +1,4 @@
-//! Renames files and folders. An upload is bound to its key, so drafts are committed before they move.
+//! Renames files and folders. A file's draft is committed before it moves. Files that are open in a folder follow it.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -27,10 +27,9 @@ impl FileSystem {
         self.check_writable()?;
         let source = self.lookup(from.0, from.1).await?;
         let outcome = if source.attr.kind == Kind::Directory {
-            let _moves = self.moves.write().await;
             self.rename_folder(source.number, to, replaces).await
         } else {
-            let _moves = self.moves.read().await;
+            let _claim = self.claim_names(&[from, to]).await;
             self.rename_file(source.number, from, to, replaces).await
         };
         self.forget(source.number, 1);
@@ -44,7 +43,7 @@ impl FileSystem {
         to: (u64, &str),
         replaces: bool,
     ) -> Result<()> {
-        let (from, to) = (self.child(from.0, from.1)?, self.child(to.0, to.1)?);
+        let (from, to) = (self.child(from.0, from.1)?, self.new_child(to.0, to.1).await?);
         let target = self.tree().inodes.at(&to);
         if from == to || target == Some(number) {
             return Ok(());
@@ -132,7 +131,8 @@ impl FileSystem {
     }
 
     async fn rename_folder(&self, number: u64, to: (u64, &str), replaces: bool) -> Result<()> {
-        let (from, to) = (self.path(number)?, self.child(to.0, to.1)?);
+        let _move = self.begin_move(number, to).await?;
+        let (from, to) = (self.path(number)?, self.new_child(to.0, to.1).await?);
         if from == to {
             return Ok(());
         }
@@ -148,7 +148,9 @@ impl FileSystem {
         let drafts = self.tree().inodes.dirty_below(&from);
         for (file, _) in drafts {
             let mut state = self.state(file).await?;
-            self.commit(file, &mut state, Patience::Caller).await?;
+            if state.writers.is_empty() {
+                self.commit(file, &mut state, Patience::Caller).await?;
+            }
         }
         let open_files = self.open_and_current(&from).await?;
         let position = self.move_keys(&from, &to).await?;
@@ -164,6 +166,11 @@ impl FileSystem {
             for inside in tree.inodes.below(&from) {
                 let inode = tree.inodes.get(inside)?;
                 let path = format!("{to}{}", &inode.path[from.len()..]);
+                inode.is_relocated = inode.opens > 0;
+                // The feed may not have told yet that another writer has replaced it.
+                if !open_files.contains(&inside) {
+                    inode.changed_at = position;
+                }
                 tree.inodes.rename(inside, &path, position);
             }
             tree.inodes.rename(number, &to, position);
@@ -173,14 +180,28 @@ impl FileSystem {
             tree.cache.forget_below(&to);
             tree.touch_parent(&to);
         }
-        // In some buckets a file gets a new version when it moves. A closed one then gets a new inode at its next lookup.
+        // In some buckets a file gets a new version when it moves. A closed one takes it at its next lookup.
         for file in open_files {
             let (Ok(mut state), Ok(path)) = (self.state(file).await, self.path(file)) else { continue };
             // If this fails, the file's next commit is at worst a conflict copy.
             let Ok(Some(there)) = self.patiently(|| self.store.stat(&path)).await else { continue };
-            if there.version <= position && state.base.as_ref().is_some_and(|base| is_alike(&there, base)) {
-                self.moved(file, &mut state, Arc::new(there)).await?;
+            let is_moved = |base: &Object| {
+                let is_renumbered = there.version == position
+                    && there.size == base.size
+                    && there.labels.metadata == base.labels.metadata;
+                is_renumbered || (there.version <= position && is_alike(&there, base))
+            };
+            if !state.base().is_some_and(is_moved) {
+                continue;
             }
+            if state.draft.is_none() {
+                self.moved(file, &mut state, Arc::new(there)).await?;
+                continue;
+            }
+            if let Ok(inode) = self.tree().inodes.get(file) {
+                (inode.file_id, inode.version, inode.is_relocated) = (there.file_id, there.version, true);
+            }
+            self.relocate(file, &mut state);
         }
         self.end_links(&from).await;
         self.left(&from).await;
@@ -238,7 +259,11 @@ impl FileSystem {
 
     /// The inode's content is that of `object` now.
     pub(super) async fn moved(&self, number: u64, state: &mut FileState, object: Arc<Object>) -> Result<()> {
-        self.tree().inodes.get(number)?.version = object.version;
+        {
+            let mut tree = self.tree();
+            let inode = tree.inodes.get(number)?;
+            (inode.file_id, inode.version) = (object.file_id.clone(), object.version);
+        }
         let is_same = state.base.as_ref().is_some_and(|base| base.is(&object));
         (state.base, state.interim) = (Some(object), None);
         if is_same {

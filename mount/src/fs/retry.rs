@@ -42,6 +42,9 @@ impl FileSystem {
             let attr = Attr { kind: Kind::File, ..Attr::of_file(&shown, &self.options) };
             let attr = Attr { ctime_ns: attr.mtime_ns, ..attr };
             let number = self.tree().inodes.insert(&journal.key, attr, None, 0);
+            if let Ok(inode) = self.tree().inodes.get(number) {
+                inode.version = journal.if_version;
+            }
             let backlog =
                 Backlog { spool_bytes: draft.cost, retry_at: Some(Instant::now()), ..Backlog::default() };
             self.tree().inodes.dirty.insert(number, backlog);
@@ -142,7 +145,7 @@ impl FileSystem {
     }
 
     async fn commit_alone(&self, number: u64, also_unclosed: bool) {
-        let _moves = self.moves.read().await;
+        let _claim = self.claim(number).await;
         let Ok(mut state) = self.state(number).await else { return };
         let is_closed = state.draft.as_ref().is_some_and(|draft| draft.journal.is_closed());
         if also_unclosed

@@ -15,6 +15,8 @@ use crate::store::{Content, Object};
 
 /// A lookup comes between the two opens, and can be slow.
 const REOPEN_WITHIN: Duration = Duration::from_secs(10);
+/// The kernel keeps an entry for a second.
+const OLD_NAME_LASTS: Duration = Duration::from_secs(2);
 /// In an outage, `fstat` gives what is known.
 const REFRESH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -24,7 +26,8 @@ type PinnedVersion = (Arc<Object>, Arc<dyn Content>);
 pub(super) struct StaleOpen {
     number: u64,
     path: String,
-    found: PinnedVersion,
+    /// None: the inode had moved.
+    found: Option<PinnedVersion>,
     at: Instant,
 }
 
@@ -60,10 +63,19 @@ impl FileSystem {
     }
 
     /// The open that this one repeats, if it does.
-    pub(super) fn first_try(&self, path: &str, thread: u32) -> Option<StaleOpen> {
-        lock(&self.stale_opens)
+    ///
+    /// # Errors
+    /// `ESTALE` if the kernel may have reached the inode by the name that it had before another client's rename.
+    pub(super) fn first_try(&self, number: u64, thread: u32) -> Result<Option<StaleOpen>> {
+        let (path, moved_at) =
+            self.tree().inodes.get(number).map(|inode| (inode.path.clone(), inode.moved_at))?;
+        let first_try = lock(&self.stale_opens)
             .remove(&thread)
-            .filter(|open| open.path == path && open.at.elapsed() < REOPEN_WITHIN)
+            .filter(|open| open.path == path && open.at.elapsed() < REOPEN_WITHIN);
+        if first_try.is_none() && moved_at.is_some_and(|at| at.elapsed() < OLD_NAME_LASTS) {
+            return Err(self.repeat_open(thread, StaleOpen { number, path, found: None, at: Instant::now() }));
+        }
+        Ok(first_try)
     }
 
     pub(super) async fn pin_current(
@@ -75,8 +87,10 @@ impl FileSystem {
     ) -> Result<()> {
         let (path, position) = (self.path(number)?, self.tree().cache.position);
         let base = state.base.clone().unwrap_or_default();
-        let repeats = first_try.as_ref().map(|open| open.number);
-        if let Some(StaleOpen { found: (object, content), .. }) = first_try
+        let is_repeated = first_try.is_some();
+        let is_same_inode =
+            first_try.as_ref().is_some_and(|open| open.number == number && open.found.is_some());
+        if let Some(StaleOpen { found: Some((object, content)), .. }) = first_try
             && object.is(&base)
         {
             (state.base, state.pin) = (Some(object), Some(content));
@@ -84,13 +98,13 @@ impl FileSystem {
         }
         let Some((object, content)) = self.patiently(|| self.store.open(&path)).await? else {
             let stale = self.stale(number, &path);
-            return Err(if repeats.is_some() { Errno(libc::ENOENT) } else { stale });
+            return Err(if is_repeated { Errno(libc::ENOENT) } else { stale });
         };
         let found = (Arc::new(object), content);
         // A bind mount of a file has no name to look up, and would never get another inode.
-        let is_bound = repeats == Some(number) && state.writers.is_empty();
+        let is_bound = is_same_inode && state.writers.is_empty();
         let is_updated = self.update(number, state, &found, position, is_bound)?;
-        if found.0.is(&base) || (repeats.is_some() && (is_updated || state.pin.is_some())) {
+        if found.0.is(&base) || (is_repeated && (is_updated || state.pin.is_some())) {
             return Ok(());
         }
         if !is_updated {
@@ -98,10 +112,14 @@ impl FileSystem {
             tree.inodes.detach(number);
             tree.record(&path, Node::File(Arc::clone(&found.0)), position.max(found.0.version));
         }
+        Err(self.repeat_open(thread, StaleOpen { number, path, found: Some(found), at: Instant::now() }))
+    }
+
+    fn repeat_open(&self, thread: u32, open: StaleOpen) -> Errno {
         let mut stale_opens = lock(&self.stale_opens);
         stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
-        stale_opens.insert(thread, StaleOpen { number, path, found, at: Instant::now() });
-        Err(Errno(libc::ESTALE))
+        stale_opens.insert(thread, open);
+        Errno(libc::ESTALE)
     }
 
     /// Updates a file that may be outdated, unless a call is busy with it.
@@ -118,6 +136,7 @@ impl FileSystem {
             outdated.and_then(|inode| Arc::clone(&inode.state).try_lock_owned().ok())
         };
         if let Some(mut state) = state {
+            self.relocate(number, &mut state);
             self.refresh(number, &mut state).await;
         }
     }

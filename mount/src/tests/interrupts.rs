@@ -79,8 +79,8 @@ async fn calls_behind_an_interrupted_folder_rename_spare_the_new_folder() {
     let rest = interrupt(model.stall(Request::Mutate), mount.fs.rename((ROOT, "d"), (ROOT, "e"), true)).await;
     let (written, deleted, ()) = tokio::join!(redirect(&mount, "d/f"), mount.fs.unlink(folder, "g"), rest);
     assert_eq!((model.content("e/f"), model.content("e/g")), (b"old".to_vec(), b"old".to_vec()));
-    // The `rm` may have brought back the old folder, empty.
-    assert!(matches!(written, Ok(()) | Err(Errno(libc::ENOENT))) && deleted.is_ok());
+
+    assert!(written == Err(Errno(libc::ENOENT)) && deleted.is_ok());
     assert_eq!(model.state().ended_links, ["d/"]);
 }
 

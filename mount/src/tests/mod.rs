@@ -6,6 +6,7 @@ mod fragments;
 mod interrupts;
 mod links;
 mod model;
+mod moves;
 mod names;
 mod random;
 mod superseded;
@@ -84,7 +85,9 @@ impl Mounted {
 
     async fn create(&self, path: &str, is_exclusive: bool) -> Result<Open> {
         let (parent, name) = crate::path::split(path);
-        let (stat, handle) = self.fs.create(self.find(parent).await?, name, NEW, is_exclusive).await?;
+        let parent = self.find(parent).await?;
+        let _ = self.fs.lookup(parent, name).await;
+        let (stat, handle) = self.fs.create(parent, name, NEW, is_exclusive).await?;
         Ok(Open(stat.number, handle))
     }
 

@@ -9,7 +9,8 @@ use dfs_client::{DfsError, ErrorCode};
 use tokio::sync::oneshot;
 
 use crate::store::{
-    Change, Committed, Content, Edit, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
+    Change, Committed, Content, Edit, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload,
+    Usage,
 };
 
 const PAGE: usize = 3;
@@ -25,10 +26,12 @@ pub struct State {
     current: BTreeMap<String, Object>,
     /// The chunks of each version that is kept.
     pub versions: BTreeMap<u64, Vec<Bytes>>,
-    feed: Vec<(String, u64, bool)>,
+    feed: Vec<Change>,
     position: u64,
     /// A version is dropped when it is replaced or deleted.
     pub lacks_trash: bool,
+    /// A file that is renamed gets a new version.
+    pub has_versioning: bool,
     /// A pin reads its version only while that is current.
     pub has_expired_tokens: bool,
     /// No upload begins.
@@ -84,8 +87,7 @@ impl Model {
     }
 
     pub fn changes(&self) -> Vec<Change> {
-        let feed = self.state().feed.clone();
-        feed.into_iter().map(|(key, position, is_delete)| Change { key, position, is_delete }).collect()
+        self.state().feed.clone()
     }
 
     /// The next request of this kind arrives only when the result is dropped. Later ones overtake it.
@@ -168,15 +170,37 @@ impl State {
 
     fn install(&mut self, key: &str, object: Object) -> Committed {
         let committed = Committed { version: object.version, ..Committed::default() };
+        self.feed.push(Change {
+            key: key.to_owned(),
+            position: self.position,
+            version: object.version,
+            ..Change::default()
+        });
         self.current.insert(key.to_owned(), object);
-        self.feed.push((key.to_owned(), self.position, false));
         committed
     }
 
     fn take(&mut self, key: &str) -> StoreResult<Object> {
         let Some(object) = self.current.remove(key) else { return fail(ErrorCode::NotFound) };
-        self.feed.push((key.to_owned(), self.position, true));
+        self.feed.push(Change {
+            key: key.to_owned(),
+            position: self.position,
+            is_delete: true,
+            ..Change::default()
+        });
         Ok(object)
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> StoreResult<Committed> {
+        let mut object = self.take(from)?;
+        // The model has one content for each version number, which is enough for one file that is no marker.
+        if self.has_versioning && object.size > 0 {
+            self.versions.insert(self.position, self.versions[&object.version].clone());
+            object.version = self.position;
+        }
+        let committed = self.install(to, object);
+        self.feed.iter_mut().rev().take(2).for_each(|change| change.is_rename = true);
+        Ok(committed)
     }
 
     fn under(&self, prefix: &str) -> Vec<String> {
@@ -207,8 +231,7 @@ impl State {
                 }
                 self.check(from, Some(if_version))?;
                 self.check(to, Some(if_to_version))?;
-                let object = self.take(from)?;
-                return Ok(self.install(to, object));
+                return self.rename(from, to);
             }
             Mutation::RenameFolder { from, to } => {
                 let (keys, marker) = (self.under(&format!("{from}/")), format!("{to}/"));
@@ -219,8 +242,7 @@ impl State {
                     return fail(ErrorCode::AlreadyExists);
                 }
                 for key in keys {
-                    let object = self.take(&key)?;
-                    self.install(&key.replacen(from, to, 1), object);
+                    self.rename(&key, &key.replacen(from, to, 1))?;
                 }
             }
         }
@@ -271,6 +293,12 @@ impl Store for Model {
             return fail(ErrorCode::PermissionDenied);
         }
         Ok(self.begin(key, Vec::new()))
+    }
+
+    async fn changes(&self, after: u64) -> StoreResult<FeedPage> {
+        let state = self.state();
+        let changes = state.feed.iter().filter(|change| change.position > after).cloned().collect();
+        Ok(FeedPage { changes, cursor: state.position, has_more: false })
     }
 
     async fn usage(&self) -> StoreResult<Usage> {

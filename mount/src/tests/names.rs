@@ -33,7 +33,7 @@ async fn the_feed_shows_changes_of_others_and_ignores_our_own() {
 
     model.put("d/own", b"22", &Labels::default());
     model.put("d/new", b"3", &Labels::default());
-    assert_eq!(mount.find("d/new").await, Err(Errno(libc::ENOENT)));
+
     mount.follow();
     let told = mount.invalidations.try_recv().unwrap();
     assert_eq!((told.parent, told.name.as_str()), (directory, "own"));
