@@ -37,6 +37,27 @@ async fn only_the_name_and_the_content_are_kept() {
     bench.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_gets_a_type_by_its_extension_and_a_page_is_never_run() {
+    let bench = bench(true).await;
+    for (name, kind, is_download) in
+        [("a.png", "image/png", false), ("a.html", "text/html; charset=utf-8", true)]
+    {
+        let headers = "content-type: text/x-claimed\r\ncontent-length: 3\r\n";
+        assert_eq!(bench.ask_raw(&format!("PUT {URL}/{name}"), headers, b"<p>").await.status, 201);
+        let got = bench.ask(&format!("GET /b/bucket/in/{name}"), "", b"").await;
+        assert_eq!(
+            (got.header("content-type"), got.header("content-security-policy")),
+            (Some(kind), Some("sandbox"))
+        );
+        assert_eq!(
+            got.header("content-disposition").is_some_and(|how| how.starts_with("attachment")),
+            is_download
+        );
+    }
+    bench.stop().await;
+}
+
 /// No request here has sent its body when the response comes.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_cannot_be_stored_is_refused_before_its_body() {

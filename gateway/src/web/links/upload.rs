@@ -7,6 +7,7 @@
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::{DfsError, ErrorCode, PutOptions};
+use dfs_types::media_types;
 use dfs_types::path::{FILE_NAME_RULE, check_file_name};
 use http::header::{CACHE_CONTROL, RETRY_AFTER};
 use http::{HeaderMap, HeaderValue, StatusCode};
@@ -76,7 +77,10 @@ async fn put(
         .reserve(request.secret, length, &allowance)
         .ok_or_else(|| DfsError::new(ErrorCode::Overloaded, "other uploads may fill the link"))?;
     let path = format!("/{}/{}{name}", visitor.bucket, visitor.key);
-    store::put(gateway, &visitor.client, &path, incoming, &Claims::default(), PutOptions::default()).await?;
+    // Never the visitor's own claim. Whatever the type, gateways serve content in a sandbox (`content/read.rs`).
+    let content_type = media_types::by_name(name).unwrap_or_default().to_owned();
+    let options = PutOptions { content_type, ..PutOptions::default() };
+    store::put(gateway, &visitor.client, &path, incoming, &Claims::default(), options).await?;
     Ok(())
 }
 
