@@ -251,6 +251,13 @@ impl Draft {
         })
     }
 
+    pub fn sync(&self) -> io::Result<()> {
+        blocking(usize::MAX, || {
+            self.open()?.sync_data()?;
+            atomic_file::sync_dir(&self.spool.folder)
+        })
+    }
+
     pub fn remove(self) {
         if let Err(error) = blocking(self.cost as usize, || fs::remove_file(&self.path)) {
             tracing::warn!(path = %self.path.display(), %error, "cannot remove a file of the spool");

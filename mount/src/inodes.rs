@@ -79,6 +79,7 @@ pub(crate) struct Backlog {
     pub failures: u32,
     /// When the draft was begun. None for that of an earlier mount.
     pub begun: Option<Instant>,
+    pub checkpointed: Option<Instant>,
     /// None: a close or a release will commit it.
     pub retry_at: Option<Instant>,
 }

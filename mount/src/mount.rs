@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use dfs_client::Client;
 use fuser::asynchronous::AsyncAdapter;
@@ -99,6 +99,7 @@ impl Mount {
         let tasks = vec![
             tokio::spawn(cluster::follow(cluster, Arc::clone(&fs))),
             tokio::spawn(retry(Arc::clone(&fs))),
+            tokio::spawn(checkpoint(Arc::clone(&fs))),
         ];
         Ok(Self { fs, unmounter: Arc::new(Mutex::new(unmounter)), ended, tasks })
     }
@@ -143,6 +144,13 @@ async fn retry(fs: Arc<FileSystem>) {
     loop {
         fs.retry_due().await;
         tokio::time::sleep(RETRY_POLL).await;
+    }
+}
+
+async fn checkpoint(fs: Arc<FileSystem>) {
+    loop {
+        tokio::time::sleep(RETRY_POLL).await;
+        fs.checkpoint(Instant::now()).await;
     }
 }
 

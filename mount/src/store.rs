@@ -41,6 +41,8 @@ pub(crate) struct Committed {
     pub position: u64,
     /// The bucket keeps each version, so the mount must not drop this one.
     pub is_permanent: bool,
+    /// The bucket is known to have versioning.
+    pub is_versioned: bool,
 }
 
 impl Committed {
@@ -51,6 +53,7 @@ impl Committed {
             version: object.version,
             position: object.version,
             is_permanent: true,
+            is_versioned: false,
         }
     }
 }

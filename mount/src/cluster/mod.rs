@@ -190,10 +190,22 @@ fn put_options(labels: &Labels, if_version: Option<u64>) -> PutOptions {
 
 fn committed(done: v1::CommitUploadResponse) -> Committed {
     let position = done.position.max(done.version);
-    Committed { file_id: done.file_id.to_vec(), version: done.version, position, is_permanent: done.own_id }
+    Committed {
+        file_id: done.file_id.to_vec(),
+        version: done.version,
+        position,
+        is_permanent: done.own_id,
+        is_versioned: done.own_id,
+    }
 }
 
 fn committed_as(info: v1::FileInfo) -> Committed {
     let (position, is_permanent) = (info.position.max(info.version), !info.version_id.is_empty());
-    Committed { file_id: info.file_id.to_vec(), version: info.version, position, is_permanent }
+    Committed {
+        file_id: info.file_id.to_vec(),
+        version: info.version,
+        position,
+        is_permanent,
+        is_versioned: is_permanent,
+    }
 }

@@ -346,6 +346,7 @@ impl FileSystem {
             self.drop_version(replaced);
         }
         state.interim = is_interim.then_some(state.writer);
+        state.is_versioned = committed.is_versioned;
         state.pin = content.map(|content| Arc::new(content) as Arc<dyn Content>);
         {
             let mut tree = self.tree();

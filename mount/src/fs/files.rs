@@ -41,6 +41,8 @@ pub(crate) struct FileState {
     /// The handle for which `base` was committed. Its next commit drops that version.
     pub(super) interim: Option<u64>,
 
+    /// The bucket keeps the version of the last commit for good.
+    pub(super) is_versioned: bool,
     /// A commit of the draft may have been applied without a response.
     pub(super) is_in_doubt: bool,
     /// Where the draft is being salvaged, so that a retry makes no second copy.

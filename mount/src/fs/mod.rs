@@ -5,6 +5,7 @@
 
 mod attributes;
 mod calls;
+mod checkpoints;
 mod commit;
 mod conflicts;
 mod content;

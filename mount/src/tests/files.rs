@@ -1,5 +1,7 @@
 //! When a file is committed, and what the commit sends.
 
+use std::time::{Duration, Instant};
+
 use super::{Model, Mounted, NEW};
 use crate::attr::Kind;
 use crate::error::Errno;
@@ -142,4 +144,26 @@ async fn a_mount_of_root_keeps_a_chown_without_allow_other() {
     chown(4321).await.unwrap();
     let shown = Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().uid;
     assert_eq!(shown, if user.is_root() { 4321 } else { user.as_raw() });
+}
+
+#[tokio::test]
+async fn a_log_that_stays_open_is_committed_in_time_and_a_rewrite_is_not() {
+    for (has_versioning, interval) in [(false, 30), (true, 600)] {
+        let model = Model::new();
+        model.state().has_versioning = has_versioning;
+        let mount = Mounted::new(&model).await;
+        let after = |seconds| mount.fs.checkpoint(Instant::now() + Duration::from_secs(seconds));
+        let (log, dump) =
+            (mount.create("log", false).await.unwrap(), mount.create("dump", false).await.unwrap());
+        mount.write(dump, 0, b"half").await;
+        mount.fs.append(log.0, log.1, b"1").await.unwrap();
+        after(0).await;
+        assert!(model.keys().is_empty());
+        after(30).await;
+        mount.fs.append(log.0, log.1, b"2").await.unwrap();
+        after(interval / 2).await;
+        assert_eq!(model.content("log"), b"1");
+        after(interval).await;
+        assert_eq!((model.keys().len(), model.content("log")), (1, b"12".to_vec()));
+    }
 }

@@ -169,7 +169,12 @@ impl State {
     }
 
     fn install(&mut self, key: &str, object: Object) -> Committed {
-        let committed = Committed { version: object.version, ..Committed::default() };
+        let committed = Committed {
+            version: object.version,
+            is_permanent: self.has_versioning,
+            is_versioned: self.has_versioning,
+            ..Committed::default()
+        };
         self.feed.push(Change {
             key: key.to_owned(),
             position: self.position,
