@@ -1,16 +1,15 @@
 //! The attributes of an inode, from and to the user metadata that `dfsctl sync` and rclone use.
 
+use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use dfs_client::attributes::{
-    DIRECTORY, MODE, MTIME, REGULAR_FILE, SYMLINK, format_time, parse_mode, parse_time,
+    DIRECTORY, GID, MODE, MTIME, REGULAR_FILE, SYMLINK, UID, format_time, parse_mode, parse_time,
 };
 
 use crate::options::MountOptions;
 use crate::store::{Labels, Object};
 
-const UID: &str = "uid";
-const GID: &str = "gid";
 pub(crate) const MAX_TARGET_BYTES: u64 = 4095;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +81,18 @@ impl Attr {
     /// The ctime is not stored, so it does not count.
     pub fn differs_from(&self, other: &Self) -> bool {
         *self != Self { ctime_ns: self.ctime_ns, ..*other }
+    }
+
+    pub fn has_access_of(&self, other: &Self) -> bool {
+        (self.mode, self.uid, self.gid) == (other.mode, other.uid, other.gid)
+    }
+
+    /// The entries of the metadata that differ from those of `old`.
+    pub fn changes_from(&self, old: &Self) -> BTreeMap<String, String> {
+        let (mut new, old) =
+            (self.label(&Labels::default()).metadata, old.label(&Labels::default()).metadata);
+        new.retain(|name, value| old.get(name) != Some(value));
+        new
     }
 
     /// `labels` with these attributes.

@@ -33,6 +33,15 @@ impl Object {
     }
 }
 
+/// Marks a version as the next content of its file. From feature level 11 on it then keeps the file's type, tags and ACL.
+#[derive(Clone, Copy, Default, Debug)]
+pub(crate) struct EditMark {
+    /// The same for all commits of one open.
+    pub writer_id: Option<[u8; 16]>,
+    /// Mode and owner stay as they are at the commit.
+    pub keeps_attributes: bool,
+}
+
 /// The result of a mutation.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Committed {
@@ -43,6 +52,8 @@ pub(crate) struct Committed {
     pub is_permanent: bool,
     /// The bucket is known to have versioning.
     pub is_versioned: bool,
+    /// Of the new version, if the cluster has said so.
+    pub labels: Option<Labels>,
 }
 
 impl Committed {
@@ -54,6 +65,7 @@ impl Committed {
             position: object.version,
             is_permanent: true,
             is_versioned: false,
+            labels: None,
         }
     }
 }
@@ -75,12 +87,20 @@ pub(crate) enum Mutation<'a> {
         content: &'a Bytes,
         labels: &'a Labels,
         if_version: Option<u64>,
+        edit: Option<EditMark>,
     },
-    /// The copy has the tags of its source.
+    /// The copy has the tags of its source, unless it is an edit of another file.
     Copy {
         from: &'a Object,
         key: &'a str,
         labels: &'a Labels,
+        if_version: u64,
+        edit: Option<EditMark>,
+    },
+    /// Changes these entries of the metadata in place. `needs_new_version` tells the errors of a cluster that cannot.
+    SetAttributes {
+        key: &'a str,
+        attributes: &'a BTreeMap<String, String>,
         if_version: u64,
     },
     Delete {
@@ -96,6 +116,8 @@ pub(crate) enum Mutation<'a> {
         to: &'a str,
         if_version: u64,
         if_to_version: u64,
+        /// The file is the next content of `to`.
+        is_edit: bool,
     },
     /// Fails with `unimplemented` if it cannot be done in one step.
     RenameFolder {
@@ -172,7 +194,12 @@ pub(crate) trait Upload: Send {
     async fn push(&mut self, chunk: BytesMut) -> StoreResult<()>;
     /// Adds the old chunk with this index, without sending it.
     async fn keep(&mut self, index: usize) -> StoreResult<()>;
-    async fn commit(self: Box<Self>, labels: &Labels, if_version: u64) -> StoreResult<Committed>;
+    async fn commit(
+        self: Box<Self>,
+        labels: &Labels,
+        if_version: u64,
+        edit: Option<EditMark>,
+    ) -> StoreResult<Committed>;
 }
 
 /// Small content that this mount has just committed.

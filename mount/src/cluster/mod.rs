@@ -17,7 +17,7 @@ pub(crate) use self::feed::follow;
 use self::upload::ClusterUpload;
 use crate::options::MountOptions;
 use crate::store::{
-    Committed, Content, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
+    Committed, Content, EditMark, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
 };
 
 #[derive(Clone)]
@@ -91,18 +91,25 @@ impl Store for Cluster {
         let client = &self.client;
         let at = |position| Committed { position, ..Committed::default() };
         match mutation {
-            Mutation::Put { key, content, labels, if_version } => {
-                let (path, options) = (self.path(key).parse::<DfsPath>()?, put_options(labels, if_version));
+            Mutation::Put { key, content, labels, if_version, edit } => {
+                let (path, options) =
+                    (self.path(key).parse::<DfsPath>()?, put_options(labels, if_version, edit));
                 client.put_small(&path, content.clone(), &options).await.map(committed)
             }
-            Mutation::Copy { from, key, labels, if_version } => {
+            Mutation::Copy { from, key, labels, if_version, edit } => {
                 let metadata = Some((labels.content_type.clone(), labels.metadata.clone()));
-                let options = CopyOptions { metadata, ..CopyOptions::default() };
+                let tags = (edit.is_some() && from.version != if_version).then(|| labels.tags.clone());
+                let options =
+                    CopyOptions { metadata, tags, edit: edit.map(edit_of), ..CopyOptions::default() };
                 let condition = Condition { if_to_version: Some(if_version), ..Condition::default() };
                 client
                     .copy_with(reference_to(from)?, &self.path(key), condition, &options)
                     .await
                     .map(committed_as)
+            }
+            Mutation::SetAttributes { key, attributes, if_version } => {
+                let set = client.set_attributes(&self.path(key), attributes, Some(if_version)).await?;
+                Ok(Committed { file_id: set.file_id.to_vec(), version: set.version, ..at(set.position) })
             }
             Mutation::Delete { key, if_version } => {
                 let condition = Condition { if_version: Some(if_version), ..Condition::default() };
@@ -111,10 +118,17 @@ impl Store for Cluster {
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
             }
-            Mutation::Rename { from, to, if_version, if_to_version } => {
+            Mutation::Rename { from, to, if_version, if_to_version, is_edit } => {
                 let condition =
                     Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
-                client.rename(&self.path(from), &self.path(to), condition).await.map(committed_as)
+                let (from, to) = (self.path(from), self.path(to));
+                if !is_edit {
+                    return client.rename(&from, &to, condition).await.map(committed_as);
+                }
+                let info = client.rename_as_edit(&from, &to, condition).await?;
+                let labels =
+                    Some(object_of(info.clone()).labels).filter(|labels| !labels.metadata.is_empty());
+                Ok(Committed { labels, ..committed_as(info) })
             }
             Mutation::RenameFolder { from, to } => {
                 match client.rename_prefix(&self.path(from), &self.path(to)).await? {
@@ -144,9 +158,10 @@ impl Store for Cluster {
         links.kept.into_iter().map(|(_, error)| error).chain(of_grants).next().map_or(Ok(()), Err)
     }
 
-    /// Only those who manage the bucket see its usage. The others get zeros.
+    /// Those who may not write to the whole bucket get zeros.
     async fn usage(&self) -> StoreResult<Usage> {
-        let usage = self.client.bucket(&self.bucket).await?.usage.unwrap_or_default();
+        let bucket = self.client.bucket(&self.bucket).await?;
+        let usage = bucket.space.or(bucket.usage).unwrap_or_default();
         let (stored, quota) = (usage.stored.unwrap_or_default(), usage.quota.unwrap_or_default());
         Ok(Usage { bytes: stored.bytes, files: stored.files, max_bytes: quota.bytes, max_files: quota.files })
     }
@@ -178,8 +193,14 @@ fn object_of(info: v1::FileInfo) -> Object {
     }
 }
 
-fn put_options(labels: &Labels, if_version: Option<u64>) -> PutOptions {
+fn edit_of(mark: EditMark) -> v1::Edit {
+    let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
+    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes }
+}
+
+fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {
     PutOptions {
+        edit: edit.map(edit_of),
         if_version,
         content_type: labels.content_type.clone(),
         user_metadata: labels.metadata.clone(),
@@ -196,6 +217,7 @@ fn committed(done: v1::CommitUploadResponse) -> Committed {
         position,
         is_permanent: done.own_id,
         is_versioned: done.own_id,
+        labels: None,
     }
 }
 
@@ -207,5 +229,6 @@ fn committed_as(info: v1::FileInfo) -> Committed {
         position,
         is_permanent,
         is_versioned: is_permanent,
+        labels: None,
     }
 }

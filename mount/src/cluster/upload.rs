@@ -6,7 +6,7 @@ use dfs_client::{Memory, StoredChunk, Writer};
 
 use super::{committed, put_options};
 use crate::draft::blocking;
-use crate::store::{Committed, Labels, StoreResult, Upload};
+use crate::store::{Committed, EditMark, Labels, StoreResult, Upload};
 
 pub(super) struct ClusterUpload {
     writer: Writer,
@@ -39,9 +39,14 @@ impl Upload for ClusterUpload {
         self.writer.reference(&self.old[index]).await
     }
 
-    async fn commit(self: Box<Self>, labels: &Labels, if_version: u64) -> StoreResult<Committed> {
+    async fn commit(
+        self: Box<Self>,
+        labels: &Labels,
+        if_version: u64,
+        edit: Option<EditMark>,
+    ) -> StoreResult<Committed> {
         let Self { writer, hasher, .. } = *self;
         let hash = hasher.map(|hasher| *hasher.finalize().as_bytes());
-        writer.commit_in_full(hash, &put_options(labels, Some(if_version))).await.map(committed)
+        writer.commit_in_full(hash, &put_options(labels, Some(if_version), edit)).await.map(committed)
     }
 }

@@ -1,25 +1,29 @@
-//! `setattr`. A file with a draft takes the change into its next commit. Another one is copied onto itself, which moves no
-//! content. A directory gets a new marker.
+//! `setattr`. A file with a draft takes the change into its next commit. Another one, or a directory's marker, changes in
+//! place. Where the cluster cannot do that, a file is copied onto itself, which moves no content, and a directory gets a new marker.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dfs_client::ErrorCode;
+use dfs_client::attributes::needs_new_version;
 
 use super::calls::Failure;
 use super::commit::{Patience, version_of};
 use super::superseded::may_be_superseded;
-use super::{FileState, FileSystem, Stat, check_not_interrupted};
+use super::{FileState, FileSystem, Stat, check_not_interrupted, lock};
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::Node;
 use crate::error::{Errno, Result};
 use crate::inodes::ROOT;
 use crate::lineage;
 use crate::path;
-use crate::store::{Committed, Labels, Mutation, Object};
+use crate::store::{Committed, EditMark, Labels, Mutation, Object};
 
 /// So often a change is repeated on a version that another client has just made.
 const MAX_RACES: usize = 16;
+/// So long a cluster below feature level 11 is not asked again to change attributes in place.
+const IN_PLACE_BACKOFF: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Default)]
 pub(crate) struct AttrChange {
@@ -91,9 +95,15 @@ impl FileSystem {
         };
         if new != old {
             let new = Attr { ctime_ns: now_ns(), ..new };
+            // `rsync` and `cp -p` do this between the exclusive creation of a file and its first write.
+            if state.draft.is_none() && old.size == 0 && state.writers.contains_key(&state.creator) {
+                let creator = state.creator;
+                self.change(number, &mut state, creator, |_| Ok(()))?;
+            }
             match new.kind {
                 // The root's attributes come from the options, and a change lasts as long as the mount.
                 _ if is_removed || number == ROOT || state.draft.is_some() => {}
+                _ if self.set_in_place(number, &path, &mut state, (old, new)).await? => {}
                 Kind::Directory => self.relabel_directory(number, &path, new).await?,
                 Kind::File | Kind::Symlink => self.relabel_file(number, &path, &mut state, new).await?,
             }
@@ -122,13 +132,88 @@ impl FileSystem {
         (uid.filter(|_| stores(self.options.uid)), gid.filter(|_| stores(self.options.gid)))
     }
 
+    /// False: it takes a new version.
+    async fn set_in_place(
+        &self,
+        number: u64,
+        path: &str,
+        state: &mut FileState,
+        (old, new): (Attr, Attr),
+    ) -> Result<bool> {
+        if lock(&self.in_place_refused).is_some_and(|at| at.elapsed() < IN_PLACE_BACKOFF) {
+            return Ok(false);
+        }
+        let is_directory = new.kind == Kind::Directory;
+        let (key, mut object, attributes) = if is_directory {
+            let is_moved = self.tree().inodes.get(number)?.moved_at.is_some();
+            match self.resolve(path).await?.node {
+                // The mtime that a directory shows need not be the stored one.
+                Node::Directory(Some(marker)) if !is_moved && marker.size == 0 => {
+                    let stored = Attr { mtime_ns: Attr::of_marker(&marker, &self.options).mtime_ns, ..old };
+                    (path::prefix(path), marker, new.changes_from(&stored))
+                }
+                _ => return Ok(false),
+            }
+        } else {
+            (path.to_owned(), state.base.clone().ok_or(Errno(libc::ESTALE))?, new.changes_from(&old))
+        };
+        if attributes.is_empty() {
+            return Ok(true);
+        }
+        let outcome = self
+            .mutate(Mutation::SetAttributes {
+                key: &key,
+                attributes: &attributes,
+                if_version: object.version,
+            })
+            .await?;
+        let position = match outcome {
+            Ok(committed) => committed.position,
+            Err(Failure { error, .. }) if needs_new_version(&error) => {
+                // Otherwise only this version cannot change.
+                if error.reason().as_str() != "needs_new_version" {
+                    *lock(&self.in_place_refused) = Some(Instant::now());
+                }
+                return Ok(false);
+            }
+            Err(Failure { error, .. }) => {
+                self.tree().cache.doubt(path, Instant::now());
+                return match error.code {
+                    ErrorCode::VersionMismatch | ErrorCode::NotFound if is_directory => Ok(false),
+                    ErrorCode::VersionMismatch | ErrorCode::NotFound => Err(Errno(libc::ESTALE)),
+                    _ => Err(error.into()),
+                };
+            }
+        };
+        Arc::make_mut(&mut object).labels.metadata.extend(attributes);
+        state.replace_metadata(&object);
+        let mut tree = self.tree();
+        tree.inodes.get(number)?.position = position;
+        tree.record(
+            path,
+            if is_directory { Node::Directory(Some(object)) } else { Node::File(object) },
+            position,
+        );
+        // Another client may have changed the other attributes.
+        if !state.is_new() {
+            tree.cache.doubt(path, Instant::now());
+        }
+        Ok(true)
+    }
+
     async fn relabel_file(&self, number: u64, key: &str, state: &mut FileState, attr: Attr) -> Result<()> {
         let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
         let mut labels = attr.label(&base.labels);
         if base.size > 0 {
             lineage::mark(&mut labels, &base);
         }
-        let copy = Mutation::Copy { from: &base, key, labels: &labels, if_version: base.version };
+        let copy = Mutation::Copy {
+            from: &base,
+            key,
+            labels: &labels,
+            if_version: base.version,
+            edit: Some(EditMark::default()),
+        };
         let committed = match self.mutate(copy).await? {
             Ok(committed) => committed,
             Err(Failure { error, is_repeated }) => {
@@ -154,15 +239,7 @@ impl FileSystem {
             tree.inodes.get(number)?.position = committed.position;
             tree.record(key, Node::File(object.clone()), committed.position);
         }
-        // `tar` and `cp -p` do this to an empty file between its exclusive creation and its close.
-        let interim =
-            state.interim.filter(|_| !state.writers.is_empty() && base.size == 0 && !committed.is_permanent);
-        if interim.is_some() {
-            self.drop_version(base);
-        }
-        self.moved(number, state, object).await?;
-        state.interim = interim;
-        Ok(())
+        self.moved(number, state, object).await
     }
 
     async fn relabel_directory(&self, number: u64, path: &str, attr: Attr) -> Result<()> {
@@ -183,7 +260,8 @@ impl FileSystem {
             _ => attr.label(&Labels::default()),
         };
         let (key, content) = (path::prefix(path), Bytes::new());
-        let put = Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None };
+        let put =
+            Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None, edit: None };
         let outcome = self.mutate(put).await?.map_err(|failure| failure.error);
         let mut tree = self.tree();
         let committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dfs_client::ErrorCode;
-use dfs_client::attributes::outlives_content;
+use dfs_client::attributes::{GID, MODE, UID, outlives_content};
 
 use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use metrics::counter;
@@ -21,7 +21,7 @@ use crate::draft::{Draft, Journal};
 use crate::error::{Errno, Result, is_transient};
 use crate::layout;
 use crate::lineage;
-use crate::store::{Committed, Content, Edit, Labels, Mutation, Object, StoreResult, Upload};
+use crate::store::{Committed, Content, Edit, EditMark, Labels, Mutation, Object, StoreResult, Upload};
 use crate::telemetry::{COMMITS, UPLOADED_BYTES};
 
 /// For a step of a commit that no caller waits for. The SDK gives up much earlier if nothing moves.
@@ -63,6 +63,7 @@ pub(super) struct Attempt<'a> {
     pub if_version: u64,
     pub size: u64,
     pub labels: &'a Labels,
+    pub edit: Option<EditMark>,
     /// Sends all chunks, and keeps none.
     pub rewrites: bool,
     /// For each step.
@@ -73,7 +74,17 @@ impl<'a> Attempt<'a> {
     /// All of the draft, to its own key.
     pub fn of(draft: &'a Draft, pin: Option<&'a Arc<dyn Content>>, limit: Duration) -> Self {
         let Journal { key, if_version, size, labels, .. } = &draft.journal;
-        Self { draft, pin, key, if_version: *if_version, size: *size, labels, rewrites: true, limit }
+        Self {
+            draft,
+            pin,
+            key,
+            if_version: *if_version,
+            size: *size,
+            labels,
+            edit: None,
+            rewrites: true,
+            limit,
+        }
     }
 }
 
@@ -239,7 +250,8 @@ impl FileSystem {
         let pin = if needs_base { self.pin(&key, state).await? } else { None };
         let stream = state.stream.take();
         let draft = state.draft.as_ref().expect("only drafts are committed");
-        let attempt = Attempt { rewrites, ..Attempt::of(draft, pin.as_ref(), limit) };
+        let attempt =
+            Attempt { rewrites, edit: self.edit_mark(state), ..Attempt::of(draft, pin.as_ref(), limit) };
         match self.send(attempt, stream).await {
             Err(error) if error.code == ErrorCode::VersionMismatch => {}
             outcome => return outcome.map(Some),
@@ -252,10 +264,15 @@ impl FileSystem {
     }
 
     pub(super) async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
-        let Attempt { draft, pin, key, if_version, size, labels, rewrites, limit } = attempt;
+        let Attempt { draft, pin, key, if_version, size, labels, edit: mark, rewrites, limit } = attempt;
         let journal = &draft.journal;
         if let Some(from) = journal.copy_of().filter(|from| from.size == size) {
-            match within(limit, self.store.mutate(Mutation::Copy { from, key, labels, if_version })).await {
+            match within(
+                limit,
+                self.store.mutate(Mutation::Copy { from, key, labels, if_version, edit: mark }),
+            )
+            .await
+            {
                 // The source was replaced. The pin may still read it.
                 Err(error) if may_be_superseded(&error) => {}
                 outcome => return Ok((outcome?, None)),
@@ -263,7 +280,8 @@ impl FileSystem {
         }
         if size <= MAX_INLINE_BYTES as u64 {
             let content = self.fill(draft, pin, 0, size).await?.freeze();
-            let put = Mutation::Put { key, content: &content, labels, if_version: Some(if_version) };
+            let put =
+                Mutation::Put { key, content: &content, labels, if_version: Some(if_version), edit: mark };
             let committed = within(limit, self.store.mutate(put)).await?;
             counter!(UPLOADED_BYTES).increment(size);
             return Ok((committed, Some(content)));
@@ -289,7 +307,7 @@ impl FileSystem {
                 None => self.push(&mut upload, attempt, piece.offset, piece.size).await?,
             }
         }
-        Ok((within(limit, upload.commit(labels, if_version)).await?, None))
+        Ok((within(limit, upload.commit(labels, if_version, mark)).await?, None))
     }
 
     async fn push(
@@ -309,12 +327,18 @@ impl FileSystem {
     /// The current version, if it is this draft byte for byte: an attempt whose response was lost has made it. Without a pin
     /// the inherited bytes are not compared, but the size, the mtime in nanoseconds and all that was written still are.
     pub(super) async fn find_own(&self, attempt: Attempt<'_>) -> StoreResult<Option<Object>> {
-        let Attempt { draft, pin, key, if_version, size, labels, .. } = attempt;
+        let Attempt { draft, pin, key, if_version, size, labels, edit, .. } = attempt;
         let (journal, step) = (&draft.journal, chunk_bytes_at(0));
         let Some((object, content)) = self.patiently(|| self.store.open(key)).await? else {
             return Ok(None);
         };
-        if object.version == if_version || object.size != size || object.labels.metadata != labels.metadata {
+        // An edit may have inherited a `chmod` by another client.
+        let is_sent = |(name, _): &(&String, &String)| {
+            !(edit.is_some_and(|edit| edit.keeps_attributes) && [MODE, UID, GID].contains(&name.as_str()))
+        };
+        let has_labels =
+            object.labels.metadata.iter().filter(is_sent).eq(labels.metadata.iter().filter(is_sent));
+        if object.version == if_version || object.size != size || !has_labels {
             return Ok(None);
         }
         for offset in (0..object.size).step_by(step as usize) {
@@ -347,6 +371,11 @@ impl FileSystem {
         }
         state.interim = is_interim.then_some(state.writer);
         state.is_versioned = committed.is_versioned;
+        if std::mem::take(&mut state.has_source_labels) {
+            state.made_at = None;
+        }
+        // Its first writer may take long. A later one finds an ordinary file.
+        state.made_at = state.made_at.filter(|_| state.creator == state.writer).map(|_| Instant::now());
         state.pin = content.map(|content| Arc::new(content) as Arc<dyn Content>);
         {
             let mut tree = self.tree();
@@ -355,10 +384,15 @@ impl FileSystem {
                 (committed.file_id, committed.version, committed.position);
             // The commit has overtaken a rename.
             inode.is_relocated = false;
+            let is_outdated = inode.is_outdated;
             if inode.path != key {
                 tree.inodes.rename(number, &key, committed.position);
             }
             tree.record(&key, Node::File(object), committed.position);
+            // The commit may have inherited what another client has changed.
+            if is_outdated {
+                tree.cache.doubt(&key, Instant::now());
+            }
         }
         self.discard(number, state);
         self.hold(number, state).await;

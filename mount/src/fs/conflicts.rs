@@ -80,13 +80,10 @@ impl FileSystem {
 
     /// Whether a commit over `current` destroys no more than one over `expected`. An empty version 0 stands for a free name.
     fn is_only_touched(&self, expected: &Object, current: &Object) -> bool {
-        let access = |object| {
-            let Attr { mode, uid, gid, .. } = Attr::of_file(object, &self.options);
-            (mode, uid, gid)
-        };
+        let attr = |object| Attr::of_file(object, &self.options);
         current.version != expected.version
             && current.size == expected.size
             && lineage::extends(current, expected)
-            && (expected.version == 0 || access(current) == access(expected))
+            && (expected.version == 0 || attr(current).has_access_of(&attr(expected)))
     }
 }

@@ -11,6 +11,7 @@ use metrics::counter;
 
 use super::calls::take_effect;
 use super::commit::Patience;
+use super::edits::labels_by_name;
 use super::{FileState, FileSystem};
 use crate::attr::{MAX_TARGET_BYTES, now_ns};
 use crate::draft::{Draft, Record};
@@ -112,8 +113,8 @@ impl FileSystem {
         if self.attr(to)?.size != offset || (offset > 0 && !continues) {
             return Err(UNSUPPORTED);
         }
-        // With its content type and tags, so that `mv` keeps them when it has to copy a folder.
-        let (base, labels) = (Some((*source).clone()), source.labels.clone());
+        let (base, labels) =
+            (Some((*source).clone()), state.labels_as_copy(&source, &self.path(from)?, &self.path(to)?));
         state.unstream(0);
         self.change(to, &mut state, handle, |draft| {
             draft.note(Record::Inherit { base, bytes: offset + length, labels })
@@ -228,7 +229,8 @@ impl FileSystem {
             (inode.path.clone(), inode.version, inode.attr, inode.is_removed)
         };
         let base = state.base.as_deref().cloned();
-        let labels = attr.label(&base.as_ref().map(|base| base.labels.clone()).unwrap_or_default());
+        let labels =
+            attr.label(&base.as_ref().map_or_else(|| labels_by_name(&key), |base| base.labels.clone()));
         let target = if is_removed { Record::Unlink } else { Record::Target { key, if_version } };
         let records = [target, Record::Inherit { base, bytes: attr.size, labels }];
         Ok(Draft::create(&self.spool, records).map_err(of_spool)?)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Instant;
 
 use dfs_types::limits::MAX_INLINE_BYTES;
 
@@ -43,6 +44,12 @@ pub(crate) struct FileState {
 
     /// The bucket keeps the version of the last commit for good.
     pub(super) is_versioned: bool,
+    /// For a file that this mount has made, the time of that or of its last commit.
+    pub(super) made_at: Option<Instant>,
+    /// The handle that has made it.
+    pub(super) creator: u64,
+    /// It is a copy with the type and the tags of its source.
+    pub(super) has_source_labels: bool,
     /// A commit of the draft may have been applied without a response.
     pub(super) is_in_doubt: bool,
     /// Where the draft is being salvaged, so that a retry makes no second copy.

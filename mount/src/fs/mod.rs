@@ -9,6 +9,7 @@ mod checkpoints;
 mod commit;
 mod conflicts;
 mod content;
+mod edits;
 mod feed;
 mod files;
 mod fragments;
@@ -29,8 +30,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use dfs_client::{DfsError, ErrorCode};
-use dfs_types::Backoff;
 use dfs_types::limits::MAX_KEY_BYTES;
+use dfs_types::{Backoff, Entropy as _, OsEntropy};
 use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
 
 pub(crate) use self::attributes::AttrChange;
@@ -110,6 +111,10 @@ pub(crate) struct FileSystem {
     writable: Mutex<HashMap<String, Instant>>,
     usage: Mutex<Option<(Instant, Usage)>>,
     next_handle: AtomicU64,
+    /// Random.
+    first_writer_id: u128,
+    /// When the cluster has last said that its feature level is too low to change attributes in place.
+    in_place_refused: Mutex<Option<Instant>>,
     buffers: Semaphore,
     /// Ends the commits that are under way.
     abandon: Notify,
@@ -146,6 +151,8 @@ impl FileSystem {
             writable: Mutex::default(),
             usage: Mutex::default(),
             next_handle: AtomicU64::new(1),
+            first_writer_id: u128::from_le_bytes(OsEntropy.array()),
+            in_place_refused: Mutex::default(),
             buffers: Semaphore::new(CHUNK_BUFFERS),
             abandon: Notify::new(),
             drop_refused: Arc::default(),

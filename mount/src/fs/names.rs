@@ -10,6 +10,7 @@ use tokio::sync::OwnedMutexGuard;
 
 use super::calls::Failure;
 use super::commit::version_of;
+use super::edits::labels_by_name;
 use super::files::WriteHandle;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
@@ -17,7 +18,7 @@ use crate::cache::Node;
 use crate::draft::Record;
 use crate::error::{Errno, Result, is_transient};
 use crate::path;
-use crate::store::{Committed, Content, Labels, Mutation, Object};
+use crate::store::{Committed, Content, EditMark, Labels, Mutation, Object};
 
 const SETGID: u32 = 0o2000;
 /// `rmdir` logs the hidden keys among so many.
@@ -45,7 +46,7 @@ impl FileSystem {
         let (path, attr) = (self.new_child(parent, name).await?, self.new_attr(parent, Kind::File, new)?);
         let handle = self.new_handle(true);
         let (stat, is_permanent) = if is_exclusive {
-            self.put_node(&path, attr, Bytes::new()).await?
+            self.put_node(&path, attr, Bytes::new(), handle).await?
         } else {
             self.check_may_write(&path).await?;
             // The kernel's lookup has just brought the cache up to date.
@@ -66,6 +67,7 @@ impl FileSystem {
             return Err(errno);
         }
         state.writers.insert(handle, WriteHandle { has_changed: !is_exclusive, has_lost: false });
+        (state.made_at, state.creator) = (Some(Instant::now()), handle);
         (state.writer, state.interim) = (handle, (!is_permanent).then_some(handle));
         let mut tree = self.tree();
         tree.inodes.get(stat.number)?.opens += 1;
@@ -79,7 +81,7 @@ impl FileSystem {
         }
         let _claim = self.claim_names(&[(parent, name)]).await;
         let attr = Attr { size: target.len() as u64, ..self.new_attr(parent, Kind::Symlink, new)? };
-        let (stat, _) = self.put_node(&self.new_child(parent, name).await?, attr, target.clone()).await?;
+        let (stat, _) = self.put_node(&self.new_child(parent, name).await?, attr, target.clone(), 0).await?;
         self.state(stat.number).await?.pin = Some(Arc::new(target) as Arc<dyn Content>);
         Ok(stat)
     }
@@ -95,7 +97,7 @@ impl FileSystem {
         }
         self.end_pending_links(&path).await?;
         let (stat, _) =
-            self.put_node(&path, self.new_attr(parent, Kind::Directory, new)?, Bytes::new()).await?;
+            self.put_node(&path, self.new_attr(parent, Kind::Directory, new)?, Bytes::new(), 0).await?;
         self.tree().cache.learn_listing(&path, &BTreeMap::new(), seen.position, Instant::now());
         Ok(stat)
     }
@@ -233,7 +235,7 @@ impl FileSystem {
             let labels =
                 Attr::new(Kind::Directory, self.options.dir_mode, now_ns()).label(&Labels::default());
             // The removal has succeeded, whatever becomes of this.
-            if let Ok(committed) = self.put_new(&marker, &Bytes::new(), &labels).await {
+            if let Ok(committed) = self.put_new(&marker, &Bytes::new(), &labels, None).await {
                 let node = Node::Directory(Some(version_of(&committed, 0, &labels)));
                 self.tree().record(directory, node, committed.position);
             }
@@ -268,11 +270,13 @@ impl FileSystem {
     }
 
     /// Commits a new file, symlink or marker. Also returns whether the bucket keeps that version for good.
-    async fn put_node(&self, path: &str, attr: Attr, content: Bytes) -> Result<(Stat, bool)> {
+    async fn put_node(&self, path: &str, attr: Attr, content: Bytes, handle: u64) -> Result<(Stat, bool)> {
         let is_directory = attr.kind == Kind::Directory;
         let key = if is_directory { path::prefix(path) } else { path.to_owned() };
-        let labels = attr.label(&Labels::default());
-        let outcome = self.put_new(&key, &content, &labels).await;
+        let labels =
+            attr.label(&if attr.kind == Kind::File { labels_by_name(path) } else { Labels::default() });
+        let edit = self.writer_id(handle).map(|id| EditMark { writer_id: Some(id), keeps_attributes: false });
+        let outcome = self.put_new(&key, &content, &labels, edit).await;
         // After an interrupt, a later call may have given the name an inode.
         let outcome = check_not_interrupted().and(outcome);
         let mut tree = self.tree();
@@ -287,8 +291,14 @@ impl FileSystem {
     }
 
     /// Fails with `EEXIST` if the key is taken, unless an attempt whose response was lost has taken it.
-    async fn put_new(&self, key: &str, content: &Bytes, labels: &Labels) -> Result<Committed> {
-        let put = Mutation::Put { key, content, labels, if_version: Some(0) };
+    async fn put_new(
+        &self,
+        key: &str,
+        content: &Bytes,
+        labels: &Labels,
+        edit: Option<EditMark>,
+    ) -> Result<Committed> {
+        let put = Mutation::Put { key, content, labels, if_version: Some(0), edit };
         let Failure { error, is_repeated } = match self.mutate(put).await? {
             Ok(committed) => return Ok(committed),
             Err(failure) => failure,

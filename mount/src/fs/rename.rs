@@ -69,12 +69,16 @@ impl FileSystem {
         }
         let base = state.base.clone().ok_or(Errno(libc::ENOENT))?;
         let known = replaced.as_ref().and_then(|(_, state)| state.base.as_ref()).map_or(0, |old| old.version);
-        let committed = self.move_object(number, &base, (&from, &to), replaces.then_some(known)).await?;
+        let committed = self
+            .move_object(number, &base, (&from, &to), replaces.then_some(known), state.is_save(&from, &to))
+            .await?;
         self.follow_names(&[(from.as_str(), Some(number)), (to.as_str(), target)])?;
         if let Some((target, mut state)) = replaced {
             self.remove(target, &mut state);
         }
-        let object = version_of(&committed, base.size, &base.labels);
+        let object = version_of(&committed, base.size, committed.labels.as_ref().unwrap_or(&base.labels));
+        // It is a file of its own now, and may have inherited labels.
+        state.made_at = None;
         {
             let mut tree = self.tree();
             tree.inodes.rename(number, &to, committed.position);
@@ -95,10 +99,11 @@ impl FileSystem {
         base: &Object,
         (from, to): (&str, &str),
         replaces: Option<u64>,
+        is_edit: bool,
     ) -> Result<Committed> {
         let mut if_to_version = replaces.unwrap_or(0);
         for _ in 0..MAX_TARGET_CHANGES {
-            let rename = Mutation::Rename { from, to, if_version: base.version, if_to_version };
+            let rename = Mutation::Rename { from, to, if_version: base.version, if_to_version, is_edit };
             let Failure { error, is_repeated } = match self.mutate(rename).await? {
                 Ok(committed) => return Ok(committed),
                 Err(failure) => failure,
@@ -284,7 +289,6 @@ impl FileSystem {
 /// Whether one is the other, perhaps under a new number. The metadata of a file that a mount or `sync` wrote has its mtime in
 /// nanoseconds. Without that, an equal size says nothing.
 fn is_alike(one: &Object, other: &Object) -> bool {
-    let metadata = &one.labels.metadata;
-    one.is(other)
-        || (one.size == other.size && metadata.contains_key(MTIME) && *metadata == other.labels.metadata)
+    let mtime = one.labels.metadata.get(MTIME);
+    one.is(other) || (one.size == other.size && mtime.is_some() && mtime == other.labels.metadata.get(MTIME))
 }

@@ -76,7 +76,8 @@ impl FileSystem {
             Err(_) => return,
         };
         let draft = state.draft.as_ref().expect("pinning keeps the draft");
-        let attempt = Attempt::of(draft, pin.as_ref(), self.options.timeout);
+        let attempt =
+            Attempt { edit: self.edit_mark(state), ..Attempt::of(draft, pin.as_ref(), self.options.timeout) };
         let mut own = self.find_own(attempt).await;
         if own.as_ref().is_err_and(|error| *error == superseded()) {
             own = self.find_own(Attempt { pin: None, ..attempt }).await;

@@ -38,6 +38,7 @@ impl FileState {
 
     pub(crate) fn replace_base(&mut self, object: Arc<Object>) {
         (self.base, self.pin, self.interim) = (Some(object), None, None);
+        (self.made_at, self.has_source_labels) = (None, false);
     }
 
     /// The tags stay, because a listing does not show them.

@@ -1,5 +1,6 @@
 //! The file system against a model of the cluster, without FUSE. The helpers here make the calls that the kernel would.
 
+mod edits;
 mod failures;
 mod files;
 mod fragments;

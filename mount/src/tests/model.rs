@@ -9,8 +9,8 @@ use dfs_client::{DfsError, ErrorCode};
 use tokio::sync::oneshot;
 
 use crate::store::{
-    Change, Committed, Content, Edit, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload,
-    Usage,
+    Change, Committed, Content, Edit, EditMark, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult,
+    Upload, Usage,
 };
 
 const PAGE: usize = 3;
@@ -30,6 +30,8 @@ pub struct State {
     position: u64,
     /// A version is dropped when it is replaced or deleted.
     pub lacks_trash: bool,
+    /// Attributes change in place, and edits inherit.
+    pub has_level_11: bool,
     /// A file that is renamed gets a new version.
     pub has_versioning: bool,
     /// A pin reads its version only while that is current.
@@ -208,19 +210,45 @@ impl State {
         Ok(committed)
     }
 
+    fn inherit(&self, key: &str, labels: &Labels, edit: Option<EditMark>) -> Labels {
+        let Some((edit, old)) = edit.zip(self.current.get(key)).filter(|_| self.has_level_11) else {
+            return labels.clone();
+        };
+        let mut metadata = labels.metadata.clone();
+        metadata.extend(
+            old.labels
+                .metadata
+                .clone()
+                .into_iter()
+                .filter(|(name, _)| edit.keeps_attributes && name == "mode"),
+        );
+        Labels { metadata, ..old.labels.clone() }
+    }
+
     fn under(&self, prefix: &str) -> Vec<String> {
         self.current.keys().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
     fn apply(&mut self, mutation: Mutation<'_>) -> StoreResult<Committed> {
         match mutation {
-            Mutation::Put { key, content, labels, if_version } => {
+            Mutation::Put { key, content, labels, if_version, edit } => {
+                let labels = &self.inherit(key, labels, edit);
                 self.sent_bytes += content.len();
                 return self.put(key, vec![content.clone()], labels, if_version);
             }
-            Mutation::Copy { from, key, labels, if_version } => {
+            Mutation::Copy { from, key, labels, if_version, edit } => {
+                let labels = &self.inherit(key, labels, edit);
                 let chunks = self.chunks(from.version, false)?;
                 return self.put(key, chunks, labels, Some(if_version));
+            }
+            Mutation::SetAttributes { key, attributes, if_version } => {
+                if !self.has_level_11 {
+                    return fail(ErrorCode::Unimplemented);
+                }
+                self.check(key, Some(if_version))?;
+                let mut object = self.current[key].clone();
+                object.labels.metadata.extend(attributes.clone());
+                return Ok(self.install(key, object));
             }
             Mutation::Delete { key, if_version } => {
                 self.check(key, Some(if_version))?;
@@ -230,13 +258,16 @@ impl State {
                 assert!(self.current.values().all(|current| current.version != object.version));
                 self.versions.remove(&object.version);
             }
-            Mutation::Rename { from, to, if_version, if_to_version } => {
+            Mutation::Rename { from, to, if_version, if_to_version, is_edit } => {
                 if !self.current.contains_key(from) {
                     return fail(ErrorCode::NotFound);
                 }
                 self.check(from, Some(if_version))?;
                 self.check(to, Some(if_to_version))?;
-                return self.rename(from, to);
+                let labels = self.inherit(to, &self.current[from].labels, is_edit.then(EditMark::default));
+                let committed = self.rename(from, to)?;
+                self.current.get_mut(to).unwrap().labels = labels.clone();
+                return Ok(Committed { labels: Some(labels), ..committed });
             }
             Mutation::RenameFolder { from, to } => {
                 let (keys, marker) = (self.under(&format!("{from}/")), format!("{to}/"));
@@ -360,7 +391,13 @@ impl Upload for Pushed {
         Ok(())
     }
 
-    async fn commit(self: Box<Self>, labels: &Labels, if_version: u64) -> StoreResult<Committed> {
+    async fn commit(
+        self: Box<Self>,
+        labels: &Labels,
+        if_version: u64,
+        edit: Option<EditMark>,
+    ) -> StoreResult<Committed> {
+        let labels = &self.model.state().inherit(&self.key, labels, edit);
         self.model.change(|state| state.put(&self.key, self.chunks.clone(), labels, Some(if_version)))
     }
 }

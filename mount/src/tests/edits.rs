@@ -1,0 +1,107 @@
+//! What a file keeps beside its content, at feature level 11.
+
+use std::sync::Arc;
+
+use super::{Model, Mounted, NEW};
+use crate::fs::{Access, AttrChange};
+use crate::inodes::ROOT;
+use crate::store::Labels;
+
+const CHMOD: AttrChange = AttrChange { mode: Some(0o600), uid: None, gid: None, size: None, mtime_ns: None };
+const TOUCH: AttrChange = AttrChange { mode: None, mtime_ns: Some(7_000_000_000), ..CHMOD };
+
+/// Each file has its name as its type and its tag.
+async fn site(names: &[&str]) -> (Arc<Model>, Mounted) {
+    let model = Model::new();
+    model.state().has_level_11 = true;
+    for name in names {
+        let tags = [("of".to_owned(), (*name).to_owned())].into();
+        model.put(
+            name,
+            name.as_bytes(),
+            &Labels { content_type: (*name).to_owned(), tags, ..Labels::default() },
+        );
+    }
+    let mount = Mounted::new(&model).await;
+    (model, mount)
+}
+
+fn type_and_tags(model: &Model, key: &str) -> (String, Vec<String>) {
+    let labels = model.object(key).labels;
+    (labels.content_type, labels.tags.into_values().collect())
+}
+
+fn of(name: &str) -> (String, Vec<String>) {
+    (name.to_owned(), vec![name.to_owned()])
+}
+
+#[tokio::test]
+async fn attributes_change_in_place_and_those_of_two_mounts_add_up() {
+    let (model, one) = site(&["f"]).await;
+    let other = Mounted::new(&model).await;
+    one.fs.mkdir(ROOT, "d", NEW).await.unwrap();
+    for (name, key) in [("f", "f"), ("d", "d/")] {
+        let (version, ours, theirs) =
+            (model.object(key).version, one.find(name).await.unwrap(), other.find(name).await.unwrap());
+        one.fs.setattr(ours, 0, CHMOD).await.unwrap();
+        other.fs.setattr(theirs, 0, TOUCH).await.unwrap();
+        assert_eq!(model.object(key).version, version);
+        for mount in [&one, &other] {
+            mount.follow();
+            let attr = mount.fs.lookup(ROOT, name).await.unwrap().attr;
+            assert_eq!((attr.mode, attr.mtime_ns), (0o600, 7_000_000_000), "{name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_chmod_from_elsewhere_survives_a_commit_whose_response_is_lost() {
+    let (model, one) = site(&["f"]).await;
+    let (other, file) = (Mounted::new(&model).await, one.open("f", Access::Write).await.unwrap());
+    one.write(file, 0, b"new").await;
+    other.fs.setattr(other.find("f").await.unwrap(), 0, CHMOD).await.unwrap();
+    one.follow();
+    model.state().loses_response = true;
+    one.close(file).await.unwrap();
+    assert_eq!((model.keys().len(), one.fs.lookup(ROOT, "f").await.unwrap().attr.mode), (1, 0o600));
+}
+
+#[tokio::test]
+async fn a_save_as_by_rsync_makes_one_version_with_content_and_keeps_the_labels() {
+    let (model, mount) = site(&["page", "other"]).await;
+    let (before, file) = (model.changes().len(), mount.create(".page.tmp", true).await.unwrap());
+    mount.fs.setattr(file.0, 0, AttrChange { mode: Some(0o700), ..CHMOD }).await.unwrap();
+    mount.write(file, 0, b"new").await;
+    mount.close(file).await.unwrap();
+    for change in [TOUCH, CHMOD] {
+        mount.fs.setattr(file.0, 0, change).await.unwrap();
+    }
+    assert_eq!(model.changes().len() - before, 4);
+    mount.fs.rename((ROOT, ".page.tmp"), (ROOT, "page"), true).await.unwrap();
+    assert_eq!(model.state().versions.values().filter(|chunks| chunks.concat() == b"new").count(), 1);
+    assert_eq!(type_and_tags(&model, "page"), of("page"));
+    // It is no temporary file any more.
+    mount.fs.rename((ROOT, "page"), (ROOT, "other"), true).await.unwrap();
+    assert_eq!(type_and_tags(&model, "other"), of("page"));
+}
+
+#[tokio::test]
+async fn a_copy_keeps_the_labels_of_its_target_unless_it_may_be_a_move() {
+    for has_level_11 in [true, false] {
+        let (model, mount) = site(&["a.html", "b.css", "d/other"]).await;
+        model.state().has_level_11 = has_level_11;
+        let from = mount.open("a.html", Access::Read).await.unwrap();
+        let by_name = ("text/css; charset=utf-8".to_owned(), Vec::new());
+        for (key, to, labels) in [
+            ("b.css", mount.open("b.css", Access::Truncate).await, of("b.css")),
+            ("new.css", mount.create("new.css", false).await, by_name.clone()),
+            ("exclusive.css", mount.create("exclusive.css", true).await, by_name),
+            ("d/a.html", mount.create("d/a.html", true).await, of("a.html")),
+        ] {
+            let to = to.unwrap();
+            mount.fs.copy_range(from.0, to.0, to.1, 0, u64::MAX).await.unwrap();
+            mount.close(to).await.unwrap();
+            assert_eq!((model.content(key), type_and_tags(&model, key)), (b"a.html".to_vec(), labels));
+        }
+    }
+}
