@@ -9,6 +9,7 @@ use std::path::Path;
 
 use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source};
 use dfs_types::limits::MAX_INLINE_BYTES;
+use dfs_types::media_types;
 use serde_json::json;
 use tool_kit::resume::{notes_folder, resume_file};
 
@@ -52,9 +53,9 @@ pub(crate) struct PutArgs {
     /// Only if the file is at this version now; 0: only if it does not exist
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
-    /// Media type, such as image/jpeg
-    #[arg(long, value_name = "TYPE", default_value = "", hide_default_value = true)]
-    content_type: String,
+    /// Media type, such as image/jpeg; '' stores none [default: by the extension of the name in the cluster]
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
     /// User metadata, may be repeated
     #[arg(long = "meta", value_name = "KEY=VALUE", value_parser = parse_meta)]
     metadata: Vec<(String, String)>,
@@ -119,11 +120,12 @@ fn name_for(source: &Path, target: &Address, args: &PutArgs) -> Result<Address, 
 }
 
 impl PutArgs {
-    fn options(&self, progress: &Progress) -> PutOptions {
+    fn options(&self, target: &Address, progress: &Progress) -> PutOptions {
+        let content_type = self.content_type.as_deref().or_else(|| media_types::by_name(&target.key));
         PutOptions {
             if_version: self.if_version,
             policy: self.copies.map(Policy::copies),
-            content_type: self.content_type.clone(),
+            content_type: content_type.unwrap_or_default().to_owned(),
             user_metadata: self.metadata.iter().cloned().collect::<BTreeMap<_, _>>(),
             tags: self.tags.iter().cloned().collect(),
             progress: Some(progress.clone()),
@@ -172,7 +174,7 @@ async fn put_stdin(
     let bar = Bar::follow(context.output, &progress, None);
     context.set_interrupt_message("interrupted; nothing was stored (standard input cannot be resumed)");
     let source = Source::reader(tokio::io::stdin());
-    let done = client.put(&target.to_string(), source, args.options(&progress)).await;
+    let done = client.put(&target.to_string(), source, args.options(target, &progress)).await;
     drop(bar);
     print(context, client, target, &done.map_err(|error| of_bucket(error, &target.bucket))?)
 }
@@ -191,7 +193,7 @@ async fn put_file(
     let note = folder.and_then(|folder| resume_file(&folder, client, source, target));
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, None);
-    let options = PutOptions { resume_file: note.clone(), ..args.options(&progress) };
+    let options = PutOptions { resume_file: note.clone(), ..args.options(target, &progress) };
     // The client gives up a note that it cannot write.
     let goes_on = move || note.as_ref().is_some_and(|note| note.exists());
     let resumable = goes_on.clone();

@@ -94,7 +94,7 @@ async fn put_one(
     progress: &Progress,
 ) -> Result<serde_json::Value, Failure> {
     let client = share_memory(client, job.size);
-    let mut options = args.options(progress);
+    let mut options = args.options(&job.target, progress);
     if job.size > LARGE_BYTES {
         options.resume_file = notes.and_then(|folder| resume_file(folder, &client, &job.source, &job.target));
     }
