@@ -161,7 +161,7 @@ const SHOWN: &[(&str, &str)] = &[
 /// Rows that have no line above: fsck comes at the end, and what `node remove` takes away is needed until then. There is no
 /// gateway here, through which content comes by its CID; the scenarios `slow-s3-clients`, `ipfs-sizes` and `ipfs-peers` have
 /// one. `gateway-operation` runs `cluster check`, `import-from-minio` the imports, and `join` the commands that set machines up.
-/// The scenarios of the web console run `dev console`, and `mount-faults` runs `mount` and `spool`.
+/// The scenarios of the web console run `dev console`, and `mount-faults` and `mount-promises` run `mount` and `spool`.
 const NOT_SHOWN: &[&str] = &[
     // `serve-keys` compares its fields with the row.
     "serve",
@@ -211,6 +211,7 @@ const NOT_SHOWN: &[&str] = &[
     "spool ls",
     "spool commit",
     "spool export",
+    "spool discard",
     "fail-back",
     "import",
     "import finish",

@@ -2,6 +2,7 @@
 
 mod daemon;
 pub(crate) mod fstab;
+mod selinux;
 pub(crate) mod spool;
 mod state;
 
@@ -73,6 +74,9 @@ pub(crate) struct MountArgs {
     /// Refuse to run programs from the mount
     #[arg(long)]
     no_exec: bool,
+    /// An SELinux option for the kernel: context, fscontext, defcontext or rootcontext. It needs root, and may be repeated
+    #[arg(long, value_name = "OPTION=LABEL", value_parser = selinux::parse, conflicts_with = "fd")]
+    selinux: Vec<String>,
     /// Ask the cluster before saying that a name does not exist
     #[arg(long)]
     strict: bool,
@@ -93,6 +97,9 @@ pub(crate) struct MountArgs {
     #[arg(long, value_name = "NUMBER", conflicts_with = "mount_point", requires = "spool")]
     #[arg(value_parser = clap::value_parser!(i32).range(3..))]
     fd: Option<RawFd>,
+    /// With --fd: the process that mounted is in this PID namespace, so the mount can tell its callers apart
+    #[arg(long, requires = "fd", conflicts_with = "mount_point")]
+    shared_pids: bool,
 }
 
 impl MountArgs {
@@ -102,6 +109,8 @@ impl MountArgs {
         options.allow_other = self.allow_other;
         options.allow_exec = !self.no_exec;
         options.strict = self.strict;
+        options.selinux.clone_from(&self.selinux);
+        options.shares_pids = self.shared_pids;
         (options.uid, options.gid) = (self.uid, self.gid);
         options.file_mode = self.file_mode.unwrap_or(options.file_mode);
         options.dir_mode = self.dir_mode.unwrap_or(options.dir_mode);
@@ -248,8 +257,10 @@ fn report_uncommitted(context: &Context, left: &[PendingFile], spool: &Path) -> 
     if left.is_empty() {
         return Ok(());
     }
-    Err(CliError::failed(format!("uncommitted files stay in {}: {}", spool.display(), left.len()))
-        .with_hint("remove the cause, then mount again in the same way, or run `dfsctl spool commit`"))
+    Err(CliError::failed(format!("uncommitted files stay in {}: {}", spool.display(), left.len())).with_hint(
+        "remove the cause, then mount again in the same way, or run `dfsctl spool commit`. \
+                    `dfsctl spool discard` drops them",
+    ))
 }
 
 fn inherited(fd: RawFd) -> Result<OwnedFd, CliError> {
@@ -294,6 +305,8 @@ mod tests {
             crate::command().try_get_matches_from(format!("dfsctl mount dfs://abc{rest}").split(' ')).is_ok()
         };
         assert!(parses(" dir") && parses(" --fd 3 --spool s") && parses(" dir --dir-mode 02775"));
+        assert!(parses(" --fd 3 --spool s --shared-pids") && !parses(" dir --shared-pids"));
+        assert!(!parses(" --fd 3 --spool s --selinux context=u:r:t"));
         for wrong in ["", " --fd 3", " dir --fd 3 --spool s", " --fd 1 --spool s", " dir --file-mode 648"] {
             assert!(!parses(wrong), "{wrong}");
         }

@@ -1,5 +1,7 @@
 //! `dfsctl spool`: what mounts on this machine have not committed yet.
 
+mod discard;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -14,7 +16,7 @@ use crate::{CliError, Context, Exit, table};
 /// How long `spool commit` retries unless `--timeout` is given.
 const COMMIT_PATIENCE: Duration = Duration::from_secs(60);
 
-/// See, commit or export what mounts have written and the cluster does not have yet
+/// See, commit, export or discard what mounts have written and the cluster does not have yet
 #[derive(clap::Args, Debug)]
 pub(crate) struct SpoolArgs {
     #[command(subcommand)]
@@ -52,6 +54,8 @@ enum SpoolCommand {
         #[arg(long)]
         from_spool: bool,
     },
+    /// Drop the waiting files of a mount that has ended, for good. It needs no cluster
+    Discard(discard::DiscardArgs),
 }
 
 /// A mount that runs or has left files behind.
@@ -61,20 +65,16 @@ struct Spool {
 }
 
 pub(crate) async fn run(args: SpoolArgs, context: &Context) -> Result<(), CliError> {
-    let mount_point = match &args.command {
-        SpoolCommand::Ls { mount_point } | SpoolCommand::Commit { mount_point } => mount_point.as_deref(),
-        SpoolCommand::Export { mount_point: spool, to, from_spool: true } => {
-            return export_folder(context, spool, to);
+    let errors = match &args.command {
+        SpoolCommand::Ls { mount_point } => {
+            let (spools, errors) = find(mount_point.as_deref())?;
+            list(context, &spools)?;
+            errors
         }
-        SpoolCommand::Export { mount_point, .. } => Some(mount_point.as_path()),
-    };
-    let (spools, mut errors) = find(mount_point)?;
-    let waiting: Vec<&Spool> = spools.iter().filter(|spool| !spool.files.is_empty()).collect();
-    match &args.command {
-        SpoolCommand::Ls { .. } => list(context, &spools)?,
-        SpoolCommand::Commit { .. } => {
+        SpoolCommand::Commit { mount_point } => {
+            let (spools, mut errors) = find(mount_point.as_deref())?;
             let mut committed = 0;
-            for Spool { state, files } in waiting {
+            for Spool { state, files } in waiting(&spools) {
                 match commit(context, state).await {
                     Ok(left) => {
                         committed += files.len().saturating_sub(left.len());
@@ -86,9 +86,27 @@ pub(crate) async fn run(args: SpoolArgs, context: &Context) -> Result<(), CliErr
             context
                 .output
                 .result(&json!({ "committed": committed }), || format!("committed files: {committed}"))?;
+            errors
         }
-        SpoolCommand::Export { to, .. } => errors.extend(export(context, waiting, to).err()),
-    }
+        SpoolCommand::Export { mount_point: spool, to, from_spool: true } => {
+            return export_folder(context, spool, to);
+        }
+        SpoolCommand::Export { mount_point, to, .. } => {
+            let (spools, mut errors) = find(Some(mount_point))?;
+            errors.extend(export(context, waiting(&spools), to).err());
+            errors
+        }
+        SpoolCommand::Discard(args) => return discard::run(args, context).await,
+    };
+    report_errors(context, errors)
+}
+
+fn waiting(spools: &[Spool]) -> Vec<&Spool> {
+    spools.iter().filter(|spool| !spool.files.is_empty()).collect()
+}
+
+/// Prints all but the last, which it returns.
+fn report_errors(context: &Context, mut errors: Vec<CliError>) -> Result<(), CliError> {
     let last = errors.pop();
     errors.iter().for_each(|error| context.output.error(error));
     last.map_or(Ok(()), Err)
@@ -214,11 +232,16 @@ fn export(context: &Context, spools: Vec<&Spool>, to: &Path) -> Result<(), CliEr
 }
 
 /// A wrong path must not pass for an empty spool, which its owner may then delete.
-fn export_folder(context: &Context, spool: &Path, to: &Path) -> Result<(), CliError> {
+fn check_is_spool(spool: &Path) -> Result<(), CliError> {
     if !dfs_mount::is_spool(spool) {
         let error = CliError::failed(format!("{} is not a spool that this user can read", spool.display()));
         return Err(CliError { exit: Exit::NotFound, ..error });
     }
+    Ok(())
+}
+
+fn export_folder(context: &Context, spool: &Path, to: &Path) -> Result<(), CliError> {
+    check_is_spool(spool)?;
     let files = dfs_mount::export_spool(spool, to)
         .map_err(|error| CliError::io(format!("exporting to {}", to.display()), error))?;
     report_exported(context, &files)
