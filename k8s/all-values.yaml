@@ -44,6 +44,7 @@ s3Keys:
 csi:
   enabled: true
   kubeletDir: /var/lib/k0s/kubelet/
+  hostPID: true
   storageClass: { reclaimPolicy: Delete, parameters: { copies: 2, versioning: on }, mountOptions: [strict] }
 bridge:
   enabled: true

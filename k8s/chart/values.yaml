@@ -161,6 +161,9 @@ csi:
   kubeletDir: /var/lib/kubelet
   # On each node, for what pods have written and the cluster does not have yet. It must outlive a reboot.
   stateDir: /var/lib/dfs-csi
+  # Lets csi-node and csi-mounter see all processes of their node. Only then can a mount tell the close of a child process
+  # from that of the file's writer; otherwise each commits.
+  hostPID: false
   # The nodes whose pods can have volumes.
   nodeSelector: {}
   tolerations: [{ operator: Exists }]

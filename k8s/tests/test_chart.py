@@ -168,6 +168,13 @@ class Chart(unittest.TestCase):
         self.assertTrue(pod["securityContext"]["runAsNonRoot"])
         self.assertEqual([item["key"] for item in pod["volumes"][0]["secret"]["items"]], ["ca.pem", "dfsctl.toml"])
 
+    def test_the_mounter_looks_callers_up_only_if_both_pods_have_the_pids_of_the_node(self):
+        for flags, wanted in (((), False), (("--set", "csi.hostPID=true"), True)):
+            objects = render("dfs", "--set", "csi.enabled=true", *flags)
+            pods = [objects["DaemonSet", name]["spec"]["template"]["spec"] for name in ("csi-node", "csi-mounter")]
+            self.assertEqual([pod.get("hostPID", False) for pod in pods], [wanted, wanted])
+            self.assertEqual("--shared-pids" in pods[1]["containers"][0]["args"], wanted)
+
     def test_a_daily_backup_verifies_what_it_builds_on(self):
         for every, verifies in (("1d", True), ("1h", False)):
             job = render("dfs", "--set", f"backup.metadata.every={every}")["CronJob", "backup-metadata"]

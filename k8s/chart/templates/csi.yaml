@@ -6,6 +6,10 @@
 {{- /* ROOT. Both DaemonSets run on the same nodes, and neither calls Kubernetes. */}}
 {{- define "dfs.csi.placement" -}}
 automountServiceAccountToken: false
+{{- if .Values.csi.hostPID }}
+{{- /* The kernel numbers callers as the process that mounted sees them, and the mounter looks them up. So both need it. */}}
+hostPID: true
+{{- end }}
 {{- with pick .Values.csi "nodeSelector" "tolerations" "priorityClassName" }}
 {{ toYaml . }}
 {{- end }}
@@ -95,6 +99,9 @@ spec:
             - --
             - --cache-size={{ .Values.csi.mounter.cacheSize }}
             - --spool-size={{ .Values.csi.mounter.spoolSize }}
+            {{- if .Values.csi.hostPID }}
+            - --shared-pids
+            {{- end }}
           resources:
             {{- .Values.csi.mounter.resources | default dict | toYaml | nindent 12 }}
           volumeMounts:
