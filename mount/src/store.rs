@@ -98,10 +98,11 @@ pub(crate) enum Mutation<'a> {
         edit: Option<EditMark>,
     },
     /// Changes these entries of the metadata in place. `needs_new_version` tells the errors of a cluster that cannot.
+    /// Without entries it changes nothing, and only tells the feature level.
     SetAttributes {
         key: &'a str,
         attributes: &'a BTreeMap<String, String>,
-        if_version: u64,
+        if_version: Option<u64>,
     },
     Delete {
         key: &'a str,

@@ -108,7 +108,7 @@ impl Store for Cluster {
                     .map(committed_as)
             }
             Mutation::SetAttributes { key, attributes, if_version } => {
-                let set = client.set_attributes(&self.path(key), attributes, Some(if_version)).await?;
+                let set = client.set_attributes(&self.path(key), attributes, if_version).await?;
                 Ok(Committed { file_id: set.file_id.to_vec(), version: set.version, ..at(set.position) })
             }
             Mutation::Delete { key, if_version } => {

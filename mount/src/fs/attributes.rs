@@ -164,7 +164,7 @@ impl FileSystem {
             .mutate(Mutation::SetAttributes {
                 key: &key,
                 attributes: &attributes,
-                if_version: object.version,
+                if_version: Some(object.version),
             })
             .await?;
         let position = match outcome {

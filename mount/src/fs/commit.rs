@@ -1,6 +1,7 @@
 //! Makes a draft the next version of its file. Each commit is conditional, and the loser of a race is saved under a conflict
 //! key. After any other failure the draft stays in the spool, synced, and is retried.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use std::time::{Duration, Instant};
@@ -30,7 +31,7 @@ const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
 const SDK_PATIENCE: Duration = Duration::from_secs(30);
 /// A draft that is younger was written at the same time as any rename that its creation has not seen.
 const AS_CURRENT: Duration = Duration::from_millis(3);
-/// After a refusal to drop a version. The key can be replaced by one that may.
+/// After a drop of a version was refused or needless. The key can be replaced by one that may.
 const DROP_BACKOFF: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -367,7 +368,7 @@ impl FileSystem {
         let is_interim = state.writer != 0 && !committed.is_permanent;
         let replaced = state.base.replace(Arc::clone(&object));
         if let Some(replaced) = replaced.filter(|_| is_interim && state.interim == Some(state.writer)) {
-            self.drop_version(replaced);
+            self.drop_version(replaced, Some(key.clone()));
         }
         state.interim = is_interim.then_some(state.writer);
         state.is_versioned = committed.is_versioned;
@@ -401,16 +402,31 @@ impl FileSystem {
     }
 
     /// Old versions count in full for quotas. If this fails, the version goes after the bucket's keep time.
-    pub(super) fn drop_version(&self, object: Arc<Object>) {
-        let (store, refused) = (Arc::clone(&self.store), Arc::clone(&self.drop_refused));
-        if lock(&self.drop_refused).is_none_or(|at| at.elapsed() > DROP_BACKOFF) {
-            tokio::spawn(async move {
-                let outcome = store.mutate(Mutation::Drop { object: &object }).await;
-                if outcome.is_err_and(|error| error.code == ErrorCode::PermissionDenied) {
-                    *lock(&refused) = Some(Instant::now());
-                }
-            });
+    ///
+    /// `edited`: the key at which the same writer has replaced it. From feature level 11 on the cluster ends such a version by
+    /// itself, after its readers.
+    pub(super) fn drop_version(&self, object: Arc<Object>, edited: Option<String>) {
+        let (store, paused) = (Arc::clone(&self.store), Arc::clone(&self.drops_paused));
+        if edited.is_some() && lock(&self.drops_paused).is_some_and(|at| at.elapsed() < DROP_BACKOFF) {
+            return;
         }
+        tokio::spawn(async move {
+            let attributes = &BTreeMap::new();
+            let is_needless = match &edited {
+                Some(key) => {
+                    store.mutate(Mutation::SetAttributes { key, attributes, if_version: None }).await.is_ok()
+                }
+                None => false,
+            };
+            if is_needless
+                || store
+                    .mutate(Mutation::Drop { object: &object })
+                    .await
+                    .is_err_and(|error| error.code == ErrorCode::PermissionDenied)
+            {
+                *lock(&paused) = Some(Instant::now());
+            }
+        });
     }
 }
 

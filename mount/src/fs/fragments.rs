@@ -71,7 +71,7 @@ impl FileSystem {
                 key = ?journal.key, copy = ?staged.key,
                 "the spool is full: until the file is closed, its beginning is kept beside it"
             ),
-            Some(replaced) if !committed.is_permanent => self.drop_version(replaced),
+            Some(replaced) if !committed.is_permanent => self.drop_version(replaced, None),
             Some(_) => {}
         }
         {

@@ -118,8 +118,8 @@ pub(crate) struct FileSystem {
     buffers: Semaphore,
     /// Ends the commits that are under way.
     abandon: Notify,
-    /// When the cluster has last refused to drop a version. Each refusal is a line in the audit log.
-    drop_refused: Arc<Mutex<Option<Instant>>>,
+    /// When a drop of a version was last refused, which is a line in the audit log, or found needless.
+    drops_paused: Arc<Mutex<Option<Instant>>>,
     invalidations: SyncSender<Invalidation>,
 }
 
@@ -155,7 +155,7 @@ impl FileSystem {
             in_place_refused: Mutex::default(),
             buffers: Semaphore::new(CHUNK_BUFFERS),
             abandon: Notify::new(),
-            drop_refused: Arc::default(),
+            drops_paused: Arc::default(),
             invalidations,
         }
     }

@@ -105,3 +105,18 @@ async fn a_copy_keeps_the_labels_of_its_target_unless_it_may_be_a_move() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_reader_goes_on_while_the_writer_syncs_again() {
+    let (model, writer) = site(&[]).await;
+    let (reader, file) = (Mounted::new(&model).await, writer.create("f", false).await.unwrap());
+    writer.write(file, 0, b"one").await;
+    writer.fs.fsync(file.0, file.1).await.unwrap();
+    let opened = reader.open("f", Access::Read).await.unwrap();
+    writer.write(file, 0, b"two").await;
+    writer.fs.fsync(file.0, file.1).await.unwrap();
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(reader.read(opened).await, b"one");
+}

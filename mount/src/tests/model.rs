@@ -245,7 +245,10 @@ impl State {
                 if !self.has_level_11 {
                     return fail(ErrorCode::Unimplemented);
                 }
-                self.check(key, Some(if_version))?;
+                if attributes.is_empty() {
+                    return Ok(Committed::default());
+                }
+                self.check(key, if_version)?;
                 let mut object = self.current[key].clone();
                 object.labels.metadata.extend(attributes.clone());
                 return Ok(self.install(key, object));
