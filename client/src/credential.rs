@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
 
 use crate::awake::Deadline;
+use crate::configured_key::ConfiguredKey;
 use crate::dial::Dials;
 use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
 use crate::retry::{Backoff, LATE, Verdict, attempt_time, found_no_member, judge, unserved};
@@ -22,6 +23,7 @@ use crate::{Config, Result};
 pub(crate) enum Credential {
     None,
     ApiKey(MetadataValue<Ascii>),
+    Configured(ConfiguredKey),
     Session(SessionFile),
     Signed(Box<Signed>),
 }
@@ -59,6 +61,7 @@ impl Credential {
         match self {
             Self::None => Err(nobody()),
             Self::ApiKey(value) => Ok(value.clone()),
+            Self::Configured(key) => Ok(key.as_it_is()),
             Self::Session(file) => header(&file.as_it_is()?),
             Self::Signed(signed) => Ok(signed.present()),
         }
@@ -78,6 +81,7 @@ impl Credential {
     ) -> Result<MetadataValue<Ascii>> {
         match self {
             Self::Session(file) => Self::renewed(file, None, dials, servers, deadline).await,
+            Self::Configured(key) => Ok(key.present().await),
             _ => self.as_it_is(),
         }
     }
@@ -93,6 +97,7 @@ impl Credential {
         let file = match self {
             Self::Session(file) => file,
             Self::Signed(signed) => return signed.instead_of(refused, dials, servers, deadline).await,
+            Self::Configured(key) => return Ok(Some(key.read().await).filter(|key| key != refused)),
             Self::None | Self::ApiKey(_) => return Ok(None),
         };
         let refused = refused.to_str().unwrap_or_default().trim_start_matches("Bearer ");

@@ -91,7 +91,7 @@ impl Client {
         self.derived(Credential::None, self.is_for_plain_http(), Some(address))
     }
 
-    fn showing(&self, credential: Credential, plain_http: bool) -> Self {
+    pub(crate) fn showing(&self, credential: Credential, plain_http: bool) -> Self {
         self.derived(credential, plain_http, self.inner.rpc.caller_address)
     }
 

@@ -40,6 +40,7 @@ mod awake;
 mod calls;
 mod client;
 pub mod config;
+mod configured_key;
 pub mod conflict;
 pub mod contexts;
 mod credential;
