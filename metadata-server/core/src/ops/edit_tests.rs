@@ -6,7 +6,7 @@ use dfs_proto::v1::{self, FileChangeCause, FileChangeKind, Versioning};
 use dfs_types::{BucketId, ErrorCode, FileId};
 
 use super::access_list_tests::{Case, code};
-use super::policy_tests::{policy, statement};
+use super::policy_tests::{only_if, policy, statement};
 use crate::authz::{Actions, EVERYONE};
 use crate::query;
 use crate::rows;
@@ -172,6 +172,15 @@ fn an_edit_gives_no_right_that_the_writer_lacks() {
     let blind = v1::EditFacts { inherits: false, ..edit_of(&case.world, &case.photos, "a") };
     case.world.ok(bob, marked(put_inline(&case.photos, "a", b"new"), blind));
     assert!(current(&case, "a").sealed_tags.is_empty());
+}
+
+#[test]
+fn an_edit_does_not_pass_a_policy_that_forbids_the_acl_by_its_header() {
+    let mut case = public_file(RELEASE_0_11);
+    let no_put = statement(true, EVERYONE, "s3:putobject", "photos/*");
+    case.world.ok(case.ann, policy(vec![only_if(no_put, "s3:x-amz-acl", v1::PolicyTest::Like, "public*")]));
+    case.world.ok(case.ann, edit(&case));
+    assert!(case.reads(EVERYONE, "a").is_err());
 }
 
 /// Members of release 0.10 do not know the field.

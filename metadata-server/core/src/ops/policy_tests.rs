@@ -25,7 +25,12 @@ pub(super) fn statement(denies: bool, who: PrincipalId, action: &str, resource: 
     }
 }
 
-fn only_if(statement: v1::PolicyStatement, fact: &str, test: PolicyTest, value: &str) -> v1::PolicyStatement {
+pub(super) fn only_if(
+    statement: v1::PolicyStatement,
+    fact: &str,
+    test: PolicyTest,
+    value: &str,
+) -> v1::PolicyStatement {
     let condition = v1::PolicyCondition {
         test: test.into(),
         if_exists: false,

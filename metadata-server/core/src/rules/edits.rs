@@ -50,6 +50,13 @@ pub(crate) fn inherit(
 /// Whether the caller could write the file with this ACL.
 fn may_set(ctx: &Ctx<'_>, file: Target<'_>, list: &v1::AccessList) -> Result<bool, Fault> {
     let rules = access_lists::rules(ctx, file.bucket)?;
+    // An edit has none of these headers, so a statement that forbids the ACL by them would never hold.
+    let statements = rules.policy.iter().flat_map(|policy| &policy.statements);
+    let mut facts =
+        statements.flat_map(|statement| &statement.conditions).map(|condition| condition.fact.as_str());
+    if facts.any(|fact| fact == "s3:x-amz-acl" || fact.starts_with("s3:x-amz-grant-")) {
+        return Ok(false);
+    }
     let checked = access_lists::check_grantees(ctx, file.bucket, &rules, list)
         .and_then(|()| access_lists::given(ctx, file, list, ctx.caller.as_bytes()));
     match checked {
