@@ -88,13 +88,11 @@ fn decide(pair: &Pair, entry: Option<&BaselineEntry>, deletes: bool) -> Option<(
     }
     let copy = |keeps_edit| Step::Update { trusts_time: false, keeps_edit };
     let local_edit = pair.local.map(|stamp| entry.is_none_or(|entry| entry.local != stamp));
-    let remote_edit = pair.remote.map(|file| entry.is_none_or(|entry| entry.version != file.version));
+    let remote_edit = pair.remote.map(|file| entry.is_none_or(|entry| !file.is_as_left(entry)));
     Some(match (local_edit, remote_edit) {
         (None, None) => return None,
         (None, Some(false)) if deletes => (Upload, Step::Delete),
         (Some(false), None) if deletes => (Download, Step::Delete),
-        // Only its mode or time has changed, in the cluster.
-        (Some(false), Some(false)) => (Download, copy(false)),
         (Some(_), None | Some(false)) => (Upload, copy(false)),
         (None, Some(_)) => (Download, copy(false)),
         // In a conflict the cluster's content keeps the name, because other folders may have it already.

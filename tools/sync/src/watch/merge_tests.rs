@@ -161,14 +161,14 @@ fn deletes_one_by_one_are_refused_beyond_half() {
 }
 
 #[test]
-fn a_mode_that_changed_in_place_is_downloaded_and_yields_to_a_local_edit() {
+fn a_mode_that_changed_in_place_is_downloaded_and_never_undone_by_a_local_edit() {
     let synced = FileStamp { size: 1, ..FileStamp::default() };
     let entry = BaselineEntry { version: 1, local: synced, ..BaselineEntry::default() };
     let remote = Some(RemoteFile { version: 1, size: 1, attributes_position: 7 });
-    for (local, direction) in [(synced, Download), (FileStamp { size: 2, ..synced }, Upload)] {
+    for (local, keeps_edit) in [(synced, false), (FileStamp { size: 2, ..synced }, true)] {
         let pairs = [("a".to_owned(), Pair { local: Some(local), remote })].into();
         let [_, copies, _] = MergePlan::of(pairs, &[("a".to_owned(), entry)].into(), true).phases;
         let steps = Vec::from_iter(copies.iter().map(|(direction, task)| (*direction, task.step)));
-        assert_eq!(steps, [(direction, Step::Update { trusts_time: false, keeps_edit: false })]);
+        assert_eq!(steps, [(Download, Step::Update { trusts_time: false, keeps_edit })]);
     }
 }
