@@ -9,7 +9,7 @@ use crate::{Client, Result};
 
 impl Client {
     /// Sets some of the metadata entries `mode`, `uid`, `gid` and `mtime` of the current version, in place. Its number, ETag, time,
-    /// tags and ACL stay. It needs the right to write, and feature level 11.
+    /// tags and ACL stay. It needs the right to write, and feature level 11. Without `attributes` it only checks these two.
     ///
     /// # Errors
     /// `not_found`; `version_mismatch`; `invalid_argument` for another entry or a malformed value; one for which

@@ -41,6 +41,8 @@ pub(crate) struct BeginOptions {
     pub policy: Option<Policy>,
     pub part_of: Option<UploadId>,
     pub may_defer: bool,
+    /// It keeps chunks of the version that it replaces, so the quota may not need room for both.
+    pub edit: bool,
     /// The first chunk, if it is there already.
     pub first: Option<Plaintext>,
 }
@@ -75,6 +77,7 @@ pub(crate) async fn begin(client: &Client, path: &DfsPath, options: BeginOptions
         expected_size: options.expected.min(MAX_VERSION_BYTES),
         part_of: options.part_of.map(|whole| whole.to_vec().into()).unwrap_or_default(),
         may_defer: options.may_defer,
+        edit: options.edit,
         first_plan,
         ..Default::default()
     };

@@ -25,7 +25,8 @@ impl PinnedFile {
     ) -> BoxFuture<'a, Result<(Writer, Vec<StoredChunk>)>> {
         Box::pin(async move {
             let (client, path) = (self.client(), path.parse::<DfsPath>()?);
-            let begun = calls::begin(client, &path, BeginOptions::expecting(expected)).await?;
+            let options = BeginOptions { edit: true, ..BeginOptions::expecting(expected) };
+            let begun = calls::begin(client, &path, options).await?;
             let shares_realm = self.realm() == Some(&begun.realm);
             let writer =
                 Writer::new(Upload::new(client, begun, Progress::default()), Again::Version(self.clone()));

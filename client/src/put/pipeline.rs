@@ -120,6 +120,7 @@ impl Transfer<'_> {
             expected: expected.unwrap_or(0),
             policy: self.options.policy,
             part_of: None,
+            edit: self.options.edit.is_some(),
             // A file of one chunk leaves nothing that another put could continue.
             may_defer: (first.plain.len() as u64) < chunk_bytes_at(0)
                 || expected == Some(first.plain.len() as u64),

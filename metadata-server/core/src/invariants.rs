@@ -5,6 +5,7 @@ mod feed;
 mod folder_grants;
 mod identities;
 mod published;
+mod shared_bytes;
 mod stripes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,6 +60,7 @@ use crate::rules::chunks::{deficit_mark, is_shard, pieces_wanted, wanted};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_9};
 use crate::rules::manifests::{page_target, wanted as wanted_copies, written_target};
 use crate::rules::roster::Roster;
+use crate::rules::shared_bytes::counted;
 use crate::rules::uploads::NEVER_IDLE;
 use crate::rules::usage::{Account, Part, keeps_too_much};
 use crate::rules::versioning::has_versions;
@@ -71,6 +73,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     let counters = query::counters(kv).map_err(|error| error.to_string())?;
     identities(kv, &counters)?;
     folder_grants::check(kv)?;
+    shared_bytes::check(kv)?;
     names(kv, &counters)?;
     published::published(kv)?;
     references(kv, &counters)?;
@@ -590,7 +593,7 @@ fn usage(kv: &dyn KvRead) -> Found {
         let file = one::<Files>(kv, &key.0)?.unwrap_or_default();
         let bucket = bucket_of(&file).map_err(|error| error.to_string())?;
         let Some(part) = part_of(&file, row) else { continue };
-        add(bucket, part, row.size);
+        add(bucket, part, counted(row));
         if part == Part::Kept {
             let expiry = (row.expires_ms, key.0, key.1.0);
             let listed = one::<KeptVersions>(kv, &(bucket, expiry))?.is_some();

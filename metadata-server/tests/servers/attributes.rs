@@ -3,10 +3,10 @@
 use std::collections::HashMap;
 
 use dfs_proto::v1::{self, FileChangeCause, ObjectEventKind};
-use dfs_types::{Action, Actions, ErrorCode};
+use dfs_types::{Action, Actions, ErrorCode, RealmId};
 use tokio::task::JoinSet;
 
-use crate::support::uploads::{begin, bucket, by_path, data_on, stored_file};
+use crate::support::uploads::{begin, bucket, by_path, commit, data_on, page, plan, seal_chunk, stored_file};
 use crate::support::{Client, TestServer, code, mutation};
 
 fn map(all: &[(&str, &str)]) -> HashMap<String, String> {
@@ -70,6 +70,7 @@ async fn attributes_change_in_place_and_concurrent_changes_all_hold() {
         admin.open_read(read).await.unwrap();
     }
 
+    assert_eq!(admin.set_attributes(set("none", &[])).await.unwrap().into_inner().version, 0, "only a check");
     let request = set("small", &[("uid", "9")]);
     let first = admin.set_attributes(request.clone()).await.unwrap().into_inner();
     let after = Some(first.position - 1);
@@ -120,7 +121,14 @@ async fn an_edit_keeps_what_the_name_has_and_a_new_file_gets_a_type() {
     let server = TestServer::start().await;
     let mut admin = server.admin();
     bucket(&mut admin, "data").await;
-    let old = [("by", "ann"), ("md5", "old"), (":appends-to", "1"), ("mode", "100600"), ("mtime", "1")];
+    let old = [
+        ("by", "ann"),
+        ("md5", "old"),
+        (":content-encoding", "gzip"),
+        (":appends-to", "1"),
+        ("mode", "100600"),
+        ("mtime", "1"),
+    ];
     let (own, edit) = ([("mode", "100644")], Some(v1::Edit::default()));
     let labelled = |key, kind: &str, metadata| v1::PutInlineRequest {
         content_type: kind.into(),
@@ -210,6 +218,45 @@ async fn a_writer_sees_the_space_of_a_bucket_and_a_reader_does_not() {
             (bucket.space.and_then(|space| space.stored).map(|stored| stored.bytes), bucket.usage),
             (bytes, None)
         );
+    }
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_finds_the_chunks_that_an_edit_shares() {
+    const BYTES: u64 = 10_000;
+    let mut server = TestServer::start().await;
+    let nodes = ["n1", "n2", "n3"];
+    let mut admin = data_on(&mut server, &nodes).await;
+    stored_file(&server, "/data/log", &[1; BYTES as usize], &nodes).await;
+    // A version that shares all still counts 4 KiB for its chunk.
+    for (byte, may_defer, kept) in [(1, false, 4096), (1, true, 2 * 4096), (2, false, 2 * 4096 + BYTES)] {
+        let request =
+            v1::InitUploadRequest { mutation: mutation(), path: "/data/log".into(), ..Default::default() };
+        let open = begin(&mut admin, "/data/log").await;
+        let chunk = seal_chunk(&mut admin, &open, &[byte; BYTES as usize]).await;
+        let position = plan(&mut admin, &open, &chunk).await.unwrap().position;
+        let upload = admin
+            .init_upload(v1::InitUploadRequest { may_defer, edit: true, ..request })
+            .await
+            .unwrap()
+            .into_inner();
+        let (realm, scope) =
+            (RealmId::from_slice(&upload.realm_id).unwrap(), upload.upload_id[..].try_into().unwrap());
+        let length = chunk.bytes.len() as u64;
+        let receipts = nodes.map(|node| server.fleet.receipt(node, realm, scope, position, chunk.id, length));
+        let page = page(&upload, &chunk, receipts.to_vec());
+        let mut commit =
+            v1::CommitUploadRequest { edit: Some(v1::Edit::default()), ..commit(&upload, BYTES) };
+        if may_defer {
+            commit.deferred = Some(v1::DeferredContent { deferral: upload.deferral, chunks: page.chunks });
+        } else {
+            admin.append_page(page).await.unwrap();
+        }
+        admin.commit_upload(commit).await.unwrap();
+        let bucket =
+            admin.get_bucket(v1::GetBucketRequest { name: "data".into() }).await.unwrap().into_inner();
+        assert_eq!(bucket.usage.unwrap().kept.unwrap().bytes, kept);
     }
     server.stop().await;
 }

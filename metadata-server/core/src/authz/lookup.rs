@@ -123,7 +123,7 @@ pub fn as_manager(
     })
 }
 
-/// The same for what a user sees who may write anywhere in the bucket, and could add up the sizes in a listing.
+/// The same for what a user sees who may write and list the whole bucket.
 pub fn as_writer(
     kv: &dyn KvRead,
     viewer: &Viewer,

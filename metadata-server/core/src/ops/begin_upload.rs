@@ -13,7 +13,7 @@ use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::parts::{Multiparts, listed_as};
 use crate::rows::principals::Principals;
 use crate::rows::uploads::{Uploads, UploadsByActivity};
-use crate::rules::features::{RELEASE_0_2, RELEASE_0_4};
+use crate::rules::features::{RELEASE_0_2, RELEASE_0_4, RELEASE_0_11};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets, locks, tags, upload_links, uploads, usage, versions};
 
@@ -71,7 +71,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::BeginUpload) -> OpResult {
     }
     let active_ms = if multipart { uploads::NEVER_IDLE } else { ctx.clock.cluster_ms };
     let own_policy = c.own_policy && level >= RELEASE_0_2;
-    let mut row = v1::UploadRow { active_ms, own_policy, ..uploads::opened(c, ctx.caller, ctx.unix_ms) };
+    let edit = c.edit && level >= RELEASE_0_11;
+    let mut row =
+        v1::UploadRow { active_ms, own_policy, edit, ..uploads::opened(c, ctx.caller, ctx.unix_ms) };
     if is_part {
         row.part_of = c.part_of.clone();
     }

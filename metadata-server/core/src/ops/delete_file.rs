@@ -17,7 +17,7 @@ use crate::rules::features::{RELEASE_0_5, RELEASE_0_10};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
 use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
-use crate::rules::{buckets, imports, locks, lower, version_times, versioning};
+use crate::rules::{buckets, imports, locks, lower, shared_bytes, version_times, versioning};
 
 pub(super) fn check(c: &v1::DeleteFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -192,8 +192,8 @@ fn bring_back(
     if let Some(((_, Newest(older)), mut row)) = older {
         versions::forget_expiry(ctx, bucket_id, row.expires_ms, file_id, older)?;
         let content = Content { bucket: bucket_id, file: file_id, version: older, bytes: row.size };
-        usage::remove(ctx, kept_as(&row), &content)?;
-        (row.expires_ms, row.protected) = (0, false);
+        usage::remove(ctx, kept_as(&row), &Content { bytes: shared_bytes::counted(&row), ..content })?;
+        (row.expires_ms, row.protected, row.shared_bytes) = (0, false, 0);
         version_times::revive(ctx, &mut row)?;
         // An import knows its versions by their origin.
         if row.origin.is_none() {

@@ -168,6 +168,8 @@ mod rename_prefix_tests;
 #[cfg(test)]
 mod session_tests;
 #[cfg(test)]
+mod shared_bytes_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod upload_link_tests;

@@ -10,7 +10,9 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, PrincipalId};
 use proptest::prelude::*;
 
+use super::edit_tests::{edit_of, marked};
 use crate::query;
+use crate::rules::features::{RELEASE_0_3, RELEASE_0_11};
 use crate::rules::usage::Account;
 use crate::testing::*;
 
@@ -50,6 +52,11 @@ enum Op {
     },
     /// The current version goes, and the one before comes back.
     DropCurrent {
+        bucket: usize,
+        key: u8,
+    },
+    /// The file is copied onto itself as an edit, so the replaced version shares its bytes.
+    Edit {
         bucket: usize,
         key: u8,
     },
@@ -96,7 +103,7 @@ fn op() -> impl Strategy<Value = Op> {
     let bytes = || prop::option::of((0u64..8).prop_map(|n| n * 1000));
     let files = || prop::option::of(0u64..6);
     prop_oneof![
-        6 => (bucket(), key(), 0usize..6).prop_map(|(bucket, key, n)| Op::Put { bucket, key, size: n * 500 }),
+        6 => (bucket(), key(), 0usize..6).prop_map(|(bucket, key, n)| Op::Put { bucket, key, size: n * n * 250 }),
         3 => (bucket(), key(), 0u64..4)
             .prop_map(|(bucket, key, n)| Op::Begin { bucket, key, announced: n * 1000 }),
         4 => (upload(), 1usize..4).prop_map(|(upload, chunks)| Op::Page { upload, chunks }),
@@ -106,6 +113,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (bucket(), key()).prop_map(|(bucket, key)| Op::Delete { bucket, key }),
         2 => (bucket(), key()).prop_map(|(bucket, key)| Op::Purge { bucket, key }),
         2 => (bucket(), key()).prop_map(|(bucket, key)| Op::DropCurrent { bucket, key }),
+        4 => (bucket(), key()).prop_map(|(bucket, key)| Op::Edit { bucket, key }),
         2 => (bucket(), key(), key()).prop_map(|(bucket, from, to)| Op::Rename { bucket, from, to }),
         3 => (bucket(), key(), bucket(), key())
             .prop_map(|(bucket, from, to_bucket, to)| Op::Copy { bucket, from, to_bucket, to }),
@@ -161,8 +169,8 @@ fn amount(files: impl Iterator<Item = u64>) -> v1::Amount {
 }
 
 impl Run {
-    fn new() -> Self {
-        let mut world = World::at_level_3();
+    fn new(level: u32) -> Self {
+        let mut world = World::at_level(level);
         world.node("n1", "a");
         world.node("n2", "b");
         let users = [world.user("ann"), world.user("bob")];
@@ -317,6 +325,13 @@ impl Run {
                 }
             }
             Op::DropCurrent { bucket, key } => self.drop_current(bucket, key),
+            Op::Edit { bucket, key } => {
+                let (id, key) = (self.buckets[bucket].id.clone(), name(key));
+                if let Some(head) = self.world.head(&id, &key).filter(|head| !head.deleted) {
+                    let onto_itself = copy(&head.file_id, head.version, &id, &key);
+                    self.admin(marked(onto_itself, edit_of(&self.world, &id, &key))).unwrap();
+                }
+            }
             Op::Rename { bucket, from, to } => {
                 if from != to && self.buckets[bucket].files.contains_key(&from) {
                     let id = self.buckets[bucket].id.clone();
@@ -457,8 +472,8 @@ proptest! {
     })]
 
     #[test]
-    fn what_fits_is_taken_and_nothing_else(ops in prop::collection::vec(op(), 1..60)) {
-        let mut run = Run::new();
+    fn what_fits_is_taken_and_nothing_else(ops in prop::collection::vec(op(), 1..60), is_new: bool) {
+        let mut run = Run::new(if is_new { RELEASE_0_11 } else { RELEASE_0_3 });
         for op in &ops {
             run.step(op);
             run.compare();

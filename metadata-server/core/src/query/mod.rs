@@ -36,6 +36,7 @@ mod published;
 mod read;
 mod row_budget;
 mod sessions;
+mod shared_bytes;
 mod stripes;
 mod succession;
 mod tolerance;
@@ -137,6 +138,7 @@ pub use row_budget::RowBudget;
 pub use sessions::{
     identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
 };
+pub use shared_bytes::shared_bytes;
 pub use stripes::{
     ShardView, StripeView, domains_in_cluster, domains_that_stay, realm_has_chunks, recode_demand,
     recodings_page,

@@ -39,6 +39,7 @@ pub(crate) mod recovery;
 pub(crate) mod replacement;
 pub(crate) mod requests;
 pub(crate) mod roster;
+pub(crate) mod shared_bytes;
 pub(crate) mod signing_keys;
 pub(crate) mod stripes;
 pub(crate) mod tags;

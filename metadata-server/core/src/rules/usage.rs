@@ -1,6 +1,7 @@
 //! What each bucket has, what all buckets of a user have together, and whether their quotas allow it.
 //!
 //! A version counts with the length of its plaintext, for its bucket and for the owner of the bucket, no matter who wrote it.
+//! One that an edit has replaced can count with less (`shared_bytes.rs`).
 //! Commands say here which versions and uploads come and go. [`settle`] writes the sums when a command ends. If a
 //! user's command has raised one above its quota, the whole command is refused. So two commands never take the same
 //! room.
@@ -133,6 +134,8 @@ pub(crate) struct Accounts {
 struct Change {
     before: v1::UsageRow,
     now: v1::UsageRow,
+    /// The part of `now` that may be above a quota.
+    exempt: v1::UsageRow,
 }
 
 /// Which versions are in the sums.
@@ -202,7 +205,7 @@ fn change<'c>(ctx: &'c mut Ctx<'_>, account: Account) -> Result<&'c mut Change, 
             Account::Owner(id) => ctx.get::<OwnerUsage>(&id)?,
         };
         let before = row.unwrap_or_default();
-        ctx.usage.rows.insert(account, Change { before, now: before });
+        ctx.usage.rows.insert(account, Change { before, now: before, exempt: v1::UsageRow::default() });
     }
     Ok(ctx.usage.rows.get_mut(&account).expect("inserted above"))
 }
@@ -235,6 +238,20 @@ pub(crate) fn remove(ctx: &mut Ctx<'_>, part: Part, content: &Content) -> Result
     }
     let one = v1::Amount { bytes: content.bytes, files: 1 };
     each(ctx, content.bucket, |row| part.take(row, one))
+}
+
+/// A version counts with so many more bytes, which were stored already. No quota is a reason to refuse that.
+pub(crate) fn grow(ctx: &mut Ctx<'_>, part: Part, content: &Content) -> Result<(), RowError> {
+    if !is_counted(ctx, content)? {
+        return Ok(());
+    }
+    let more = v1::Amount { bytes: content.bytes, files: 0 };
+    for account in accounts_of(ctx, content.bucket)?.into_iter().flatten() {
+        let Change { now, exempt, .. } = change(ctx, account)?;
+        part.add(now, more);
+        part.add(exempt, more);
+    }
+    Ok(())
 }
 
 /// Counts a version that was there before versions were counted.
@@ -302,7 +319,7 @@ pub(crate) fn begin_upload(
     if counted(ctx)? == Counted::None {
         return Ok(());
     }
-    expect(ctx, bucket, &upload.key, announced, announced)?;
+    expect(ctx, bucket, upload, announced, announced)?;
     upload.reserved = Some(0);
     Ok(each(ctx, bucket, |row| Part::Uploads.add(row, v1::Amount { bytes: 0, files: 1 }))?)
 }
@@ -345,7 +362,7 @@ pub(crate) fn grow_upload(
     }
     let Some(reserved) = upload.reserved.filter(|reserved| *reserved < upload.bytes) else { return Ok(()) };
     let more = v1::Amount { bytes: upload.bytes - reserved, files: 0 };
-    expect(ctx, bucket, &upload.key, upload.bytes, more.bytes)?;
+    expect(ctx, bucket, upload, upload.bytes, more.bytes)?;
     upload.reserved = Some(upload.bytes);
     Ok(each(ctx, bucket, |row| Part::Uploads.add(row, more))?)
 }
@@ -390,7 +407,13 @@ fn end_orphaned_upload(ctx: &mut Ctx<'_>, bucket: BucketId, one: v1::Amount) -> 
 
 /// Refuses an upload that would not fit if it were committed now with so many bytes, or of which `more` bytes would not
 /// fit among the open uploads. So nobody sends them for nothing. The commit decides.
-fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64) -> Result<(), Fault> {
+fn expect(
+    ctx: &mut Ctx<'_>,
+    bucket: BucketId,
+    upload: &v1::UploadRow,
+    bytes: u64,
+    more: u64,
+) -> Result<(), Fault> {
     if !quotas_hold(ctx)? {
         return Ok(());
     }
@@ -401,10 +424,12 @@ fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64)
             continue;
         }
         let (stored, protected) = (Part::Stored.of(&row), Part::Protected.of(&row));
-        let stays = ctx.get::<Buckets>(&bucket)?.is_some_and(|bucket| versioning::gives_ids(&bucket));
+        // An edit may share all of the version that it replaces.
+        let stays =
+            !upload.edit && ctx.get::<Buckets>(&bucket)?.is_some_and(|bucket| versioning::gives_ids(&bucket));
         // An upload link replaces nothing.
-        let replaced =
-            versions::head(ctx, bucket, key)?.filter(|head| !head.deleted && !stays && !ctx.has_link());
+        let replaced = versions::head(ctx, bucket, &upload.key)?
+            .filter(|head| !head.deleted && !stays && !ctx.has_link());
         let (old_bytes, old_files) = replaced.map_or((0, 0), |head| (head.size, 1));
         let then = v1::Amount {
             bytes: stored.bytes.saturating_add(bytes).saturating_sub(old_bytes),
@@ -419,7 +444,7 @@ fn expect(ctx: &mut Ctx<'_>, bucket: BucketId, key: &str, bytes: u64, more: u64)
         let open = Part::Uploads.of(&row);
         let then = v1::Amount { bytes: open.bytes.saturating_add(more), ..open };
         check(ctx, account, Part::Uploads, &row, level, &then)?;
-        if versions::protects(ctx, bucket)? {
+        if !upload.edit && versions::protects(ctx, bucket)? {
             let then = v1::Amount {
                 bytes: protected.bytes.saturating_add(old_bytes),
                 files: protected.files + old_files,
@@ -476,7 +501,7 @@ pub(crate) fn set_quota(
 /// Writes what the command has changed. Refused with `quota_exceeded` if a user has raised something above a quota.
 pub(crate) fn settle(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
     let by_user = ctx.caller != PrincipalId::default();
-    for (account, Change { before, now }) in std::mem::take(&mut ctx.usage.rows) {
+    for (account, Change { before, now, exempt }) in std::mem::take(&mut ctx.usage.rows) {
         if before == now {
             continue;
         }
@@ -486,6 +511,7 @@ pub(crate) fn settle(ctx: &mut Ctx<'_>) -> Result<(), Fault> {
                 // The limits of now and the sums of before.
                 let before = v1::UsageRow { quota: now.quota, ..before };
                 let mut then = part.of(&now);
+                then.bytes = then.bytes.saturating_sub(part.of(&exempt).bytes);
                 if part == Part::Stored {
                     then.files = then.files.saturating_sub(ctx.usage.delete_markers);
                 }

@@ -18,7 +18,7 @@ use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 use super::features::needs_0_5;
 use super::usage::{self, Content, Part};
 use super::versions::{drop_version, file_of, head_for, retire, unused_id};
-use super::{lower, version_times, versions};
+use super::{lower, shared_bytes, version_times, versions};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -234,8 +234,10 @@ pub(crate) fn drop_one(
             // It keeps its time, as in S3.
             let mut row = take_from_past(ctx, file_id, past)?;
             version_times::revive(ctx, &mut row)?;
+            let file = ctx.must_get::<Files>(&file_id)?;
+            shared_bytes::unshare(ctx, &file, (file_id, Newest(past)), &mut row, u64::MAX)?;
             ctx.put::<Versions>(&(file_id, Newest(past)), &row);
-            head_for(file_id, &ctx.must_get::<Files>(&file_id)?, past, &row)
+            head_for(file_id, &file, past, &row)
         }
         None => versions::delete_marker(ctx, head),
     };

@@ -6,12 +6,13 @@
 //! last version is dropped, the file and its head are deleted.
 
 use dfs_proto::v1;
+use dfs_types::limits::TICKET_MS;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION, PrincipalId, UploadId};
 
 use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::usage::{self, Content, Part};
-use super::{edits, imports, locks, lower, published, versioning};
+use super::{edits, imports, locks, lower, published, shared_bytes, versioning};
 use crate::authz::{self, AccessRequest};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
@@ -214,6 +215,7 @@ pub(crate) fn install_with_origin(
     let written_ms = written_ms(ctx)?;
     // Only a bucket that publishes all it gets does this, and there is none below feature level 6.
     let is_published = target.bucket.publish != 0;
+    let edit = edits::given(ctx, target.edit)?;
     let mut row = v1::VersionRow {
         own_id,
         past_since: None,
@@ -226,12 +228,16 @@ pub(crate) fn install_with_origin(
         published: is_published,
         origin,
         attributes_position: 0,
+        writer_id: edit.map(|edit| edit.writer_id.clone()).unwrap_or_default(),
+        shared_bytes: 0,
+        shares_with_previous: false,
         ..row.clone()
     };
-    let edit = edits::given(ctx, target.edit)?;
-    let edited = old.as_ref().filter(|old| !old.deleted && edit.is_some_and(|edit| edit.inherits));
-    if let Some(edited) = edited {
+    if let Some((edited, edit)) =
+        old.as_ref().filter(|old| !old.deleted).zip(edit.filter(|edit| edit.inherits))
+    {
         edits::inherit(ctx, authz::Target::file(target.bucket, target.key), edited, &mut row)?;
+        shared_bytes::share(ctx, target.bucket_id, edited, &mut row, edit.shared_bytes)?;
     }
     locks::begin(ctx, target.bucket, &mut row)?;
     file.versions += 1;
@@ -273,6 +279,8 @@ pub(crate) fn renumber(
 
 /// A version is no longer current. It is kept for `keep_ms` of cluster time, or dropped now if that is 0. If a quota
 /// has no room for it, the oldest ones that are not protected go a little later (`ops/purge_versions.rs`).
+///
+/// The commits of one open file are one write. What lies between them is not protected, and stays only for reads that have begun.
 pub(crate) fn retire(
     ctx: &mut Ctx<'_>,
     bucket: BucketId,
@@ -284,13 +292,18 @@ pub(crate) fn retire(
         return drop_version(ctx, file_id, version);
     }
     let mut row = ctx.must_get::<Versions>(&(file_id, Newest(version)))?;
-    let content = Content { bucket, file: file_id, version, bytes: row.size };
+    let content = Content { bucket, file: file_id, version, bytes: shared_bytes::counted(&row) };
     usage::remove(ctx, Part::Stored, &content)?;
+    let is_interim = !row.writer_id.is_empty()
+        && ctx
+            .get::<Versions>(&(file_id, Newest(ctx.position)))?
+            .is_some_and(|next| (&next.writer_id, &next.owner) == (&row.writer_id, &row.owner));
+    let keep_ms = if is_interim { keep_ms.min(TICKET_MS) } else { keep_ms };
     row.expires_ms = ctx.clock.cluster_ms.saturating_add(keep_ms);
     let expiry = (row.expires_ms, file_id, version);
     ctx.put::<Expiries>(&expiry, &());
     if ctx.feature_level()? >= RELEASE_0_3 {
-        row.protected = protects(ctx, bucket)?;
+        row.protected = !is_interim && protects(ctx, bucket)?;
         if !row.protected {
             ctx.put::<KeptVersions>(&(bucket, expiry), &());
         }
@@ -345,8 +358,13 @@ pub(crate) fn drop_version(ctx: &mut Ctx<'_>, file_id: FileId, version: u64) -> 
         }
     }
     if let Some(part) = part_of(&file, &row) {
-        usage::remove(ctx, part, &Content { bucket, file: file_id, version, bytes: row.size })?;
+        usage::remove(
+            ctx,
+            part,
+            &Content { bucket, file: file_id, version, bytes: shared_bytes::counted(&row) },
+        )?;
     }
+    shared_bytes::pass_back(ctx, &file, key, &row)?;
     lower(&mut file.versions, 1);
     if file.versions > 0 {
         ctx.put::<Files>(&file_id, &file);

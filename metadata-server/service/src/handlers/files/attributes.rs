@@ -28,6 +28,9 @@ impl Session {
         request.attributes.iter().try_for_each(|(name, value)| check(name, value, is_folder))?;
         let (_, view) = self.file_to_write(&path, S3Action::PutObject).await?;
         require_level(&view, RELEASE_0_11).map_err(|error| error.context("changing attributes in place"))?;
+        if request.attributes.is_empty() {
+            return Ok(v1::SetAttributesResponse { position: view.position().0, ..Default::default() });
+        }
         // A repeated request gets its first response, also if the file is gone by now.
         let result = match self.first_result(&request.mutation)? {
             Some(result) => result,

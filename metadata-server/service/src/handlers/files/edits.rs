@@ -15,10 +15,15 @@ use crate::handlers::uploads::transaction::check_metadata_bytes;
 use crate::pipeline::session::{Session, cluster_row};
 use crate::raft::StateView;
 
+/// Only the writer knows whether the new content has it too.
+const CONTENT_ENCODING: &str = ":content-encoding";
+
 pub(crate) struct Inheritance {
     /// For the command.
     pub facts: Box<v1::EditFacts>,
-    /// Of the version that is replaced. Empty if there is none, or the caller may not read it.
+    /// None if the name has no version, or the caller may not read it.
+    pub replaced: Option<Authorized<v1::VersionRow>>,
+    /// Of that version, or empty.
     root: Root,
     keeps_attributes: bool,
     type_by_name: &'static str,
@@ -39,7 +44,7 @@ impl Inheritance {
         for (name, value) in &self.root.user_metadata {
             let is_inherited = match NAMES.contains(&name.as_str()) {
                 true => self.keeps_attributes && [MODE, UID, GID].contains(&name.as_str()),
-                false => outlives_content(name) && !metadata.contains_key(name),
+                false => outlives_content(name) && name != CONTENT_ENCODING && !metadata.contains_key(name),
             };
             if is_inherited {
                 metadata.insert(name.clone(), value.clone());
@@ -78,6 +83,7 @@ impl Session {
         };
         Ok(Some(Inheritance {
             facts: Box::new(facts),
+            replaced: row,
             root,
             keeps_attributes: edit.keeps_attributes,
             type_by_name: media_types::by_name(path.key.as_str()).unwrap_or_default(),

@@ -348,7 +348,7 @@ impl Session {
             let (content_type, etag) = (request.content_type, request.etag);
             let sealed_tags = self.seal_tags_of_upload(row, &request.tags.into_iter().collect())?;
             let mut facts = Facts { content_hash, content_type, user_metadata, etag };
-            let edit = self.edit_of(&target, request.edit.as_ref(), &mut facts)?;
+            let edit = self.edit_of(&target, page.as_ref(), request.edit.as_ref(), &mut facts).await?;
             let commit = if deferred.is_some() {
                 let mut hasher = PagesHasher::new();
                 page.iter().for_each(|page| hasher.page(&page.clear, &page.sealed));
@@ -383,21 +383,29 @@ impl Session {
         Ok(self.commit_response(&row.bucket_id, &row.key, result))
     }
 
-    /// If the commit is an edit, `facts` get what it inherits.
-    fn edit_of(
+    /// If the commit is an edit, `facts` get what it inherits. `page` is that of a deferred upload.
+    async fn edit_of(
         &self,
         UploadTarget { row, view, .. }: &UploadTarget,
+        page: Option<&v1::AppendPage>,
         edit: Option<&v1::Edit>,
         facts: &mut Facts,
     ) -> Result<Option<Box<v1::EditFacts>>, DfsError> {
         let Some(bucket) = row.bucket.as_ref().filter(|_| edit.is_some()) else { return Ok(None) };
-        let path = format!("/{}/{}", bucket.name, row.key).parse()?;
+        let path: DfsPath = format!("/{}/{}", bucket.name, row.key).parse()?;
         let Some(inheritance) = self.inheritance(view, edit, BucketId::from_slice(&row.bucket_id)?, &path)?
         else {
             return Ok(None);
         };
         inheritance.pass_on(&mut facts.content_type, &mut facts.user_metadata)?;
-        Ok(Some(inheritance.facts))
+        let mut edit = inheritance.facts;
+        if let Some(old) = inheritance.replaced.filter(|old| !old.inline) {
+            let (view, upload) = (view.clone(), row.clone());
+            let unwritten = page.map(|page| page.clear.clone()).unwrap_or_default();
+            edit.shared_bytes =
+                self.scan(move |_| query::shared_bytes(&view, &old, &upload, &unwritten)).await?;
+        }
+        Ok(Some(edit))
     }
 
     pub(super) fn commit_response(
