@@ -190,10 +190,7 @@ impl Inodes {
                     return Some(number);
                 }
                 // An open file needs the pin of a version before it lets go of its own.
-                Node::File(object)
-                    if are_files(object)
-                        && state.base().is_some_and(|base| lineage::extends(object, base)) =>
-                {
+                Node::File(object) if are_files(object) && state.may_follow(object) => {
                     inode.is_outdated = true;
                     return Some(number);
                 }

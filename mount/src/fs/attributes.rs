@@ -59,6 +59,9 @@ impl FileSystem {
             // An inode from a listing does not have its marker's attributes yet.
             self.getattr(number).await?;
         }
+        if handle == 0 && change.size.is_some() {
+            self.notice_rename(number).await;
+        }
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         self.recognize_commit(number, &mut state).await;
@@ -115,7 +118,8 @@ impl FileSystem {
         }
         // So that `touch` returns after the commit.
         state.is_due |= state.draft.is_some() && new != old && change.size.is_none();
-        if state.writers.is_empty() && (new != old || change.size.is_some()) {
+        let truncates_by_path = handle == 0 && change.size.is_some() && !state.is_unfinished();
+        if truncates_by_path || (state.writers.is_empty() && (new != old || change.size.is_some())) {
             self.commit(number, &mut state, Patience::Caller).await?;
         }
         self.stat(&mut self.tree(), number)
@@ -205,7 +209,7 @@ impl FileSystem {
         let base = state.base.clone().ok_or(Errno(libc::ESTALE))?;
         let mut labels = attr.label(&base.labels);
         if base.size > 0 {
-            lineage::mark(&mut labels, &base);
+            lineage::mark(&mut labels, &base, base.size);
         }
         let copy = Mutation::Copy {
             from: &base,

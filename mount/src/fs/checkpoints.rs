@@ -38,7 +38,7 @@ impl FileSystem {
         let Ok(mut state) = self.state(number).await else { return };
         // A closed draft is synced, and has its retry.
         let Some(draft) = state.draft.as_ref().filter(|draft| !draft.journal.is_closed()) else { return };
-        let is_log = !state.has_edits && !draft.journal.extents.is_empty();
+        let is_log = !state.is_unfinished() && !draft.journal.extents.is_empty();
         if is_log && (!state.is_versioned || age >= INTERVAL_WITH_VERSIONING) {
             // A failure is in the backlog.
             let _ = self.commit(number, &mut state, Patience::Background).await;

@@ -116,6 +116,7 @@ impl FileSystem {
         }
         let (attr, is_removed) =
             self.tree().inodes.get(number).map(|inode| (inode.attr, inode.is_removed))?;
+        let has_edits = state.is_unfinished();
         let Some(draft) = state.draft.as_mut().filter(|_| !is_removed) else { return Ok(()) };
         let mut labels = attr.label(&draft.journal.labels);
         // A retry sends the same labels, by which it knows its own commit.
@@ -125,8 +126,8 @@ impl FileSystem {
             }
             lineage::unmark(&mut labels);
             // Each file that is written after an exclusive creation would have the mark.
-            if let Some(base) = draft.journal.appends_to().filter(|base| base.size > 0 || !state.has_edits) {
-                lineage::mark(&mut labels, base);
+            if let Some(base) = draft.journal.appends_to().filter(|base| base.size > 0 || !has_edits) {
+                lineage::mark(&mut labels, base, draft.journal.size);
             }
         }
         if let Err(error) = draft.close(&labels) {
@@ -134,7 +135,7 @@ impl FileSystem {
             tracing::warn!(%error, "cannot write to the spool");
             draft.journal.labels = labels;
         }
-        state.has_edits = false;
+        state.writers.values_mut().for_each(|writer| writer.has_edited = false);
         let outcome = tokio::select! {
             outcome = self.publish(number, state, patience, Destination::File) => outcome,
             () = self.abandon.notified() => Err(timed_out()),
@@ -183,8 +184,11 @@ impl FileSystem {
     /// Removes the draft.
     pub(super) fn discard(&self, number: u64, state: &mut FileState) {
         (state.stream, state.is_random, state.is_due) = (None, false, false);
-        (state.is_in_doubt, state.partial_key, state.has_edits) = (false, None, false);
-        state.writers.values_mut().for_each(|writer| writer.has_changed = false);
+        (state.is_in_doubt, state.partial_key) = (false, None);
+        state
+            .writers
+            .values_mut()
+            .for_each(|writer| (writer.has_changed, writer.has_edited) = (false, false));
         if let Some(draft) = state.draft.take() {
             draft.remove();
         }

@@ -68,7 +68,9 @@ impl FileSystem {
         state.unstream(offset);
         self.change(number, &mut state, handle, |draft| draft.write(offset, data))?;
         state.is_due = true;
-        state.has_edits |= at.is_some();
+        if at.is_some() {
+            state.note_edit(handle);
+        }
         counter!(WRITTEN_BYTES).increment(data.len() as u64);
         self.stream(number, &mut state, end).await;
         Ok(())
@@ -119,7 +121,8 @@ impl FileSystem {
         self.change(to, &mut state, handle, |draft| {
             draft.note(Record::Inherit { base, bytes: offset + length, labels })
         })?;
-        (state.pin, state.is_due, state.has_edits) = (pin, true, true);
+        (state.pin, state.is_due) = (pin, true);
+        state.note_edit(handle);
         Ok(length)
     }
 
@@ -138,7 +141,7 @@ impl FileSystem {
         }
         state.unstream(size);
         self.change(number, state, handle, |draft| draft.note(Record::Resize { size }))?;
-        state.has_edits = true;
+        state.note_edit(handle);
         Ok(())
     }
 

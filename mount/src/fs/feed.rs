@@ -160,15 +160,18 @@ impl FileSystem {
     }
 
     fn follow_folder(&self, tree: &mut Tree, from: &str, to: Option<&str>, position: u64) {
-        for number in tree.inodes.below(from).into_iter().chain(tree.inodes.at(from)) {
+        for number in tree.inodes.at(from).into_iter().chain(tree.inodes.below(from)) {
+            // A directory comes before what is in it. One that has stayed is a later one with that name.
+            let has_lost_directory =
+                tree.inodes.path(number).is_some_and(|path| tree.inodes.at(path::split(path).0).is_none());
             let is_dirty = tree.inodes.dirty.contains_key(&number);
             let Ok(inode) = tree.inodes.get(number) else { continue };
             if inode.attr.kind == Kind::Directory && inode.position.max(inode.version) < position {
                 inode.moved_at = Some(Instant::now());
                 tree.inodes.detach(number);
-            } else if let Some(to) =
-                to.filter(|_| is_dirty && inode.version == 0 && inode.position <= position)
-            {
+            } else if let Some(to) = to.filter(|_| {
+                has_lost_directory && is_dirty && inode.version == 0 && inode.position <= position
+            }) {
                 let path = format!("{to}{}", &inode.path[from.len()..]);
                 self.follow_file(tree, number, &path, position);
             }

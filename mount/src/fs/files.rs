@@ -28,8 +28,7 @@ pub(crate) struct FileState {
     pub(super) is_random: bool,
     /// The handles that may write.
     pub(super) writers: BTreeMap<u64, WriteHandle>,
-    /// Since the last commit began, the file was changed otherwise than by `O_APPEND`.
-    pub(super) has_edits: bool,
+
     /// The beginning of a draft that has outgrown the spool.
     pub(super) staged: Option<StagedFragment>,
     /// A stop has given the inode the name of a fragment.
@@ -62,6 +61,8 @@ pub(crate) struct FileState {
 pub(super) struct WriteHandle {
     /// The draft has changes by it.
     pub has_changed: bool,
+    /// Since the last commit began, it has changed the file otherwise than by `O_APPEND`.
+    pub has_edited: bool,
     /// Its content was saved as a conflict copy. Each `close` and `fsync` reports that, so that a child cannot swallow it.
     pub has_lost: bool,
 }
@@ -69,7 +70,13 @@ pub(super) struct WriteHandle {
 impl FileState {
     /// The draft is half a file, and must not replace a whole one. Appends are whole at any time.
     pub(super) fn is_unfinished(&self) -> bool {
-        self.has_edits && !self.writers.is_empty()
+        self.writers.values().any(|writer| writer.has_edited)
+    }
+
+    pub(super) fn note_edit(&mut self, handle: u64) {
+        if let Some(writer) = self.writers.get_mut(&handle) {
+            writer.has_edited = true;
+        }
     }
 
     /// Whether the last `close` of this handle commits. That of a `touch` does not publish what another handle is writing.
@@ -108,6 +115,7 @@ impl FileSystem {
         if writes {
             self.check_writable()?;
             self.check_may_write(&path).await?;
+            self.notice_rename(number).await;
         }
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
@@ -142,9 +150,11 @@ impl FileSystem {
         }
         self.tree().inodes.get(number)?.opens += 1;
         if writes {
-            state
-                .writers
-                .insert(handle, WriteHandle { has_changed: access == Access::Truncate, has_lost: false });
+            let truncates = access == Access::Truncate;
+            state.writers.insert(
+                handle,
+                WriteHandle { has_changed: truncates, has_edited: truncates, has_lost: false },
+            );
         }
         Ok(handle)
     }
@@ -178,9 +188,10 @@ impl FileSystem {
         let _claim = self.claim(number).await;
         let Ok(mut state) = self.state(number).await else { return };
         if writes(handle) {
-            state.writers.remove(&handle);
+            let has_edited = state.writers.remove(&handle).is_some_and(|writer| writer.has_edited);
+            let is_finished = has_edited && !state.is_unfinished();
             let is_untried = state.draft.as_ref().is_some_and(|draft| !draft.journal.is_closed());
-            if is_untried && (state.writers.is_empty() || state.writer == handle) {
+            if is_untried && (state.writers.is_empty() || state.writer == handle || is_finished) {
                 // A failure is logged, and the commit is retried.
                 let _ = self.commit(number, &mut state, Patience::Background).await;
             }

@@ -32,21 +32,22 @@ impl FileSystem {
     pub(super) fn set_aside(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
         let Some(draft) = state.draft.as_mut().filter(|_| !state.is_set_aside) else { return Ok(()) };
         let key = draft.journal.key.clone();
+        let copy = self.fragment_key(&key);
         if draft.journal.size == 0 {
             tracing::warn!(?key, "the mount stops while the file is open and empty: it stays as it was");
             self.discard(number, state);
-            // What its handles still write must not become an edit of the old content.
             (state.base, state.pin) = (None, None);
-            self.stale(number, &key);
-            return Ok(());
+            if let Ok(inode) = self.tree().inodes.get(number) {
+                inode.version = 0;
+            }
+        } else {
+            draft.retarget(&copy, 0).map_err(of_spool)?;
+            tracing::warn!(
+                ?key,
+                ?copy,
+                "the mount stops while the file is being written: it stays as it was, and the fragment is saved beside it"
+            );
         }
-        let copy = self.fragment_key(&key);
-        draft.retarget(&copy, 0).map_err(of_spool)?;
-        tracing::warn!(
-            ?key,
-            ?copy,
-            "the mount stops while the file is being written: it stays as it was, and the fragment is saved beside it"
-        );
         (state.stream, state.is_set_aside) = (None, true);
         self.follow_copy(number, state, &key, &copy);
         Ok(())
@@ -62,7 +63,9 @@ impl FileSystem {
         let object = version_of(&committed, journal.size, &journal.labels);
         let replaced = staged.object.replace(Arc::clone(&object));
         let target = Record::Target { key: journal.key.clone(), if_version: journal.if_version };
-        let (base, labels) = (Some((*object).clone()), journal.labels.clone());
+        let (base, mut labels) = (Some((*object).clone()), journal.labels.clone());
+        // The commit of a plain copy would keep the checksums of the old content.
+        labels.metadata.retain(|name, _| outlives_content(name));
         let pin = self.open_object(&staged.key, &object).await?;
         let records = [target, Record::Inherit { base, bytes: journal.size, labels }];
         let rest = Draft::create(&self.spool, records).map_err(of_spool)?;

@@ -103,8 +103,8 @@ pub(crate) struct FileSystem {
     caught_up: tokio::sync::Mutex<Option<Instant>>,
     /// By handle.
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
-    /// By thread.
-    stale_opens: Mutex<HashMap<u32, versions::StaleOpen>>,
+    /// By thread and path.
+    stale_opens: Mutex<HashMap<(u32, String), versions::StaleOpen>>,
     /// The folders whose share links may have to end, and how often each was checked.
     pending_links: Mutex<BTreeMap<String, u32>>,
     /// When a write was last found to be allowed, by directory.

@@ -56,8 +56,9 @@ impl FileSystem {
             check_not_interrupted()?;
             let mut tree = self.tree();
             let position = tree.cache.position;
-            // Later than any sighting, until the draft holds the inode.
-            let number = tree.inodes.insert(&path, attr, None, position + 1);
+            // Later than any sighting, until the draft holds the inode. Renames that an interrupted feed still owes are older too.
+            let position = if tree.cache.is_live() { position + 1 } else { u64::MAX };
+            let number = tree.inodes.insert(&path, attr, None, position);
             tree.touch_parent(&path);
             (self.entry(&mut tree, number)?, true)
         };
@@ -66,7 +67,7 @@ impl FileSystem {
             self.forget(stat.number, 1);
             return Err(errno);
         }
-        state.writers.insert(handle, WriteHandle { has_changed: !is_exclusive, has_lost: false });
+        state.writers.insert(handle, WriteHandle { has_changed: !is_exclusive, ..WriteHandle::default() });
         (state.made_at, state.creator) = (Some(Instant::now()), handle);
         (state.writer, state.interim) = (handle, (!is_permanent).then_some(handle));
         let mut tree = self.tree();

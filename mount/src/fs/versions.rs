@@ -25,7 +25,6 @@ type PinnedVersion = (Arc<Object>, Arc<dyn Content>);
 /// An open that got `ESTALE`.
 pub(super) struct StaleOpen {
     number: u64,
-    path: String,
     /// None: the inode had moved.
     found: Option<PinnedVersion>,
     at: Instant,
@@ -34,6 +33,13 @@ pub(super) struct StaleOpen {
 impl FileState {
     pub(crate) fn base(&self) -> Option<&Object> {
         self.base.as_deref()
+    }
+
+    /// Whether its handles can go on with this version. A writer that has not seen an append would overwrite it without a conflict.
+    pub(crate) fn may_follow(&self, object: &Object) -> bool {
+        self.base().is_some_and(|base| {
+            lineage::extends(object, base) && (object.size == base.size || self.writers.is_empty())
+        })
     }
 
     pub(crate) fn replace_base(&mut self, object: Arc<Object>) {
@@ -71,10 +77,14 @@ impl FileSystem {
         let (path, moved_at) =
             self.tree().inodes.get(number).map(|inode| (inode.path.clone(), inode.moved_at))?;
         let first_try = lock(&self.stale_opens)
-            .remove(&thread)
-            .filter(|open| open.path == path && open.at.elapsed() < REOPEN_WITHIN);
+            .remove(&(thread, path.clone()))
+            .filter(|open| open.at.elapsed() < REOPEN_WITHIN);
         if first_try.is_none() && moved_at.is_some_and(|at| at.elapsed() < OLD_NAME_LASTS) {
-            return Err(self.repeat_open(thread, StaleOpen { number, path, found: None, at: Instant::now() }));
+            return Err(self.repeat_open(
+                thread,
+                path,
+                StaleOpen { number, found: None, at: Instant::now() },
+            ));
         }
         Ok(first_try)
     }
@@ -103,7 +113,8 @@ impl FileSystem {
         };
         let found = (Arc::new(object), content);
         // A bind mount of a file has no name to look up, and would never get another inode.
-        let is_bound = is_same_inode && state.writers.is_empty();
+        // All callers of another PID namespace are the thread 0, so the first try may have been that of another.
+        let is_bound = is_same_inode && thread != 0 && state.writers.is_empty();
         let is_updated = self.update(number, state, &found, position, is_bound)?;
         if found.0.is(&base) || (is_repeated && (is_updated || state.pin.is_some())) {
             return Ok(());
@@ -113,14 +124,35 @@ impl FileSystem {
             tree.inodes.detach(number);
             tree.record(&path, Node::File(Arc::clone(&found.0)), position.max(found.0.version));
         }
-        Err(self.repeat_open(thread, StaleOpen { number, path, found: Some(found), at: Instant::now() }))
+        Err(self.repeat_open(thread, path, StaleOpen { number, found: Some(found), at: Instant::now() }))
     }
 
-    fn repeat_open(&self, thread: u32, open: StaleOpen) -> Errno {
+    fn repeat_open(&self, thread: u32, path: String, open: StaleOpen) -> Errno {
         let mut stale_opens = lock(&self.stale_opens);
         stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
-        stale_opens.insert(thread, open);
+        stale_opens.insert((thread, path), open);
         Errno(libc::ESTALE)
+    }
+
+    /// For a write by name to a file with a draft, which has no version to compare. If another client has renamed the file, its
+    /// draft will follow, and what is written under the old name must not.
+    pub(super) async fn notice_rename(&self, number: u64) {
+        let is_dirty = self.tree().inodes.dirty.contains_key(&number);
+        if !is_dirty || self.catch_up().await {
+            return;
+        }
+        let committed = self
+            .tree()
+            .inodes
+            .get(number)
+            .ok()
+            .filter(|inode| inode.version != 0)
+            .map(|inode| inode.path.clone());
+        if let Some(path) = committed
+            && matches!(within(REFRESH_LIMIT, self.store.stat(&path)).await, Ok(None))
+        {
+            self.stale(number, &path);
+        }
     }
 
     /// Updates a file that may be outdated, unless a call is busy with it.
@@ -184,8 +216,7 @@ impl FileSystem {
     ) -> Result<bool> {
         let mut tree = self.tree();
         let inode = tree.inodes.get(number)?;
-        let (is_same, extends) =
-            state.base().map_or((false, false), |base| (object.is(base), lineage::extends(object, base)));
+        let (is_same, extends) = (state.base().is_some_and(|base| object.is(base)), state.may_follow(object));
         let are_files =
             inode.attr.kind == Kind::File && Attr::of_file(object, &self.options).kind == Kind::File;
         let may_take = is_same || (are_files && (inode.opens == 0 || extends || is_forced));

@@ -117,3 +117,48 @@ async fn a_staged_rewrite_survives_a_stop_and_a_race_and_goes_with_its_file() {
         assert!(model.content(NAME) == b"whole" && conflict_copy(&model) == content, "{ending}");
     }
 }
+
+#[tokio::test]
+async fn an_append_behind_a_truncation_that_a_stop_has_dropped_spares_the_file() {
+    let model = Model::new();
+    let (mount, file) = rewrite(&model).await;
+    mount.fs.drain(LONG).await;
+    mount.fs.append(file.0, file.1, b"late").await.unwrap();
+    assert_eq!(mount.close(file).await, Err(ESTALE));
+    assert_eq!((model.content(NAME), conflict_copy(&model)), (b"whole".to_vec(), b"late".to_vec()));
+}
+
+#[tokio::test]
+async fn a_truncation_beside_an_open_log_does_not_make_it_a_fragment() {
+    for is_by_path in [true, false] {
+        let model = Model::new();
+        let mount = Mounted::new(&model).await;
+        mount.put("log", b"old").await.unwrap();
+        let log = mount.open("log", Access::Write).await.unwrap();
+        if is_by_path {
+            mount.fs.setattr(log.0, 0, AttrChange { size: Some(0), ..AttrChange::default() }).await.unwrap();
+            mount.fs.append(log.0, log.1, b"1").await.unwrap();
+        } else {
+            let truncation = mount.open("log", Access::Truncate).await.unwrap();
+            mount.flush(truncation).await.unwrap();
+            mount.fs.append(log.0, log.1, b"1").await.unwrap();
+            mount.fs.release(truncation.0, truncation.1).await;
+        }
+        mount.fs.append(log.0, log.1, b"2").await.unwrap();
+        mount.fs.drain(LONG).await;
+        assert_eq!((model.keys().len(), model.content("log")), (1, b"12".to_vec()));
+    }
+}
+
+#[tokio::test]
+async fn a_rewrite_that_is_staged_as_a_whole_has_no_checksum_of_the_old_content() {
+    let model = Model::new();
+    let metadata = [("md5".to_owned(), "old".to_owned())].into();
+    model.put(NAME, b"whole", &Labels { metadata, ..Labels::default() });
+    let mount = Mounted::with(&model, |options| options.spool_bytes = 50_000).await;
+    let file = mount.open(NAME, Access::Truncate).await.unwrap();
+    mount.write(file, 0, &[1; 2 * PIECE]).await;
+    mount.put("other", &[2; PIECE]).await.unwrap();
+    mount.close(file).await.unwrap();
+    assert!(!model.object(NAME).labels.metadata.contains_key("md5"));
+}

@@ -122,3 +122,29 @@ async fn a_folder_rename_waits_only_for_its_subtrees() {
     assert_eq!(tokio::join!(close, rename), (Ok(()), Ok(())));
     assert_eq!(model.keys(), ["done/", "done/f", "done/slow", "other/", "other/f"]);
 }
+
+#[tokio::test]
+async fn a_truncation_of_the_old_name_spares_a_renamed_file_with_a_draft() {
+    for is_live in [true, false] {
+        let (model, one, other) = job(false).await;
+        let log = one.open("job/f", Access::Write).await.unwrap();
+        one.fs.append(log.0, log.1, b"er").await.unwrap();
+        one.fs.set_feed_live(is_live);
+        other.fs.rename((other.find("job").await.unwrap(), "f"), (ROOT, "g"), true).await.unwrap();
+        assert_eq!(one.fs.open(log.0, Access::Truncate, 1).await, Err(ESTALE));
+        assert_eq!(one.close(log).await.is_ok(), is_live);
+        assert!(model.content("g").starts_with(b"old"));
+    }
+}
+
+#[tokio::test]
+async fn a_new_file_does_not_follow_a_rename_that_came_before_it() {
+    let (model, one, other) = job(false).await;
+    one.fs.set_feed_live(false);
+    other.fs.rename((ROOT, "job"), (ROOT, "done"), true).await.unwrap();
+    model.put("job/marker-less", b"1", &Labels::default());
+    let file = one.create("job/new", false).await.unwrap();
+    one.follow();
+    one.close(file).await.unwrap();
+    assert!(model.keys().contains(&"job/new".to_owned()));
+}

@@ -143,3 +143,31 @@ async fn two_mounts_that_create_a_file_make_no_empty_conflict_copy() {
         assert_eq!((model.keys().len(), model.content("f")), (1, [first, second].concat().into_bytes()));
     }
 }
+
+#[tokio::test]
+async fn a_writer_that_has_not_seen_an_append_does_not_overwrite_it() {
+    let model = Model::new();
+    let (one, other) = (Mounted::new(&model).await, Mounted::new(&model).await);
+    one.put("f", b"old").await.unwrap();
+    let (ours, theirs) =
+        (one.open("f", Access::Write).await.unwrap(), other.open("f", Access::Write).await.unwrap());
+    other.fs.append(theirs.0, theirs.1, b" theirs").await.unwrap();
+    other.close(theirs).await.unwrap();
+    one.follow();
+    one.fs.getattr(ours.0).await.unwrap();
+    assert_eq!(one.fs.lookup(ROOT, "f").await.unwrap().attr.size, 10);
+    one.write(ours, 3, b" ours").await;
+    assert_eq!((one.close(ours).await, model.content("f")), (Err(ESTALE), b"old theirs".to_vec()));
+}
+
+#[tokio::test]
+async fn two_opens_by_unknown_callers_change_nothing_under_a_reader() {
+    let model = Model::new();
+    model.put("f", b"one", &Labels::default());
+    let mount = Mounted::new(&model).await;
+    let reader = mount.open("f", Access::Read).await.unwrap();
+    model.put("f", b"two", &Labels::default());
+    assert_eq!(mount.fs.open(reader.0, Access::Read, 0).await, Err(ESTALE));
+    mount.fs.open(reader.0, Access::Read, 0).await.unwrap();
+    assert_eq!(mount.read(reader).await, b"one");
+}
