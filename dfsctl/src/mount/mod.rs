@@ -38,7 +38,8 @@ In /etc/fstab:
   dfs://photos/2026 /mnt/photos fuse.dfs config=/etc/dfs/photos.toml,_netdev,nofail,allow_other 0 0
 
 close and fsync return after the commit. In an outage a call waits for --timeout, here 60 s by default, and then fails
-with EIO. What was written stays in the spool and is committed later: `dfsctl spool ls` shows it.";
+with EIO. What was written stays in the spool and is committed later: `dfsctl spool ls` shows it.
+To change the key, replace its file and then revoke the old one: a running mount reads the file again.";
 
 /// Mount a bucket or a folder of it as a local folder
 #[derive(clap::Args, Debug)]
@@ -176,12 +177,12 @@ async fn start(args: &MountArgs, address: &Address, context: &Context) -> Result
     if let (Some(fd), Some(spool)) = (args.fd, &spool) {
         let target = MountTarget::Descriptor(inherited(fd)?);
         let options = args.options(address, spool.clone(), context);
-        let mount = serve(args, context.client().await?, &options, target).await?;
+        let mount = serve(args, connect(context).await?, &options, target).await?;
         return Ok(Session { mount, options, state: None });
     }
     let given = args.mount_point.as_deref().ok_or_else(|| CliError::usage("name a mount point"))?;
     let mount_point = state::resolve(given)?;
-    let client = context.client().await?;
+    let client = connect(context).await?;
     let record = MountRecord {
         cluster_id: client.config().cluster_id.to_string(),
         bucket: address.bucket.clone(),
@@ -200,6 +201,11 @@ async fn start(args: &MountArgs, address: &Address, context: &Context) -> Result
     let target = MountTarget::Path(state.record.mount_point.clone());
     let mount = serve(args, client, &options, target).await?;
     Ok(Session { mount, options, state: Some(state) })
+}
+
+/// A mount can outlive its key.
+async fn connect(context: &Context) -> Result<Client, CliError> {
+    Ok(context.client().await?.following_key_of(context.config_file()?)?)
 }
 
 async fn serve(
