@@ -68,8 +68,19 @@ def write_in_three_commits(path):
 
 
 def interim_versions(case):
-    write_in_three_commits(case.mount("mount").path / "file")
-    until("the drop of two versions", lambda: history(case, "file") == [b"synced, closed"])
+    """They stay for their readers, but a full quota evicts them first, also for a user who may not purge."""
+    dfsctl_json("quota set --bytes 1M --bucket", case.bucket)
+    top = case.mount("mount", "--config", case.writer()).path
+    write_in_three_commits(top / "file")
+    assert history(case, "file") == [b"", b"synced", b"synced, closed"]
+    (top / "file").unlink()
+    with (top / "database").open("wb", buffering=0) as file:
+        for _ in range(12):
+            os.pwrite(file.fileno(), content := case.draw.randbytes(300_000), 0)
+            os.fsync(file)
+    until("the eviction", lambda: len(dfsctl_json("stat --versions", f"{case.source}/database")["versions"]) <= 5)
+    assert case.stored("database") == content
+    assert history(case, "file")[-2:] == [b"synced, closed", None]
 
 
 def versioning(case):
@@ -95,8 +106,8 @@ def versioning(case):
     assert os.listdir(top) == []
     for key, wanted in {
         "old": [b"", b"synced", b"synced, closed", chunked, None],
-        "folder/file": [b"replaced", chunked, chunked + b"before", None],
-        "moved/file": [chunked + b"before", chunked + b"beforeafter", None],
+        "folder/file": [b"replaced", chunked, None],
+        "moved/file": [chunked, chunked + b"beforeafter", None],
     }.items():
         found = history(case, key)
         assert found == wanted, f"{key} has versions of the sizes {[content and len(content) for content in found]}"

@@ -42,7 +42,7 @@ def write_forever(folder, writer):
 
 
 class Load:
-    """Writers in processes of their own, so that no child of this script closes their files."""
+    """Writers in processes of their own."""
 
     def __init__(self, case, mount, label):
         self.list = Path(f"{label}.closed")
@@ -91,8 +91,9 @@ def kill_mount(case):
         mount.start()
     assert_intact(case, mount, closed)
     for copy in Path("fetched").glob("*.conflict-*"):
-        own = copy.with_name(re.sub(r"\.conflict-[^.]*", "", copy.name))
-        assert copy.suffix != ".partial", f"{copy.name}: no other writer has replaced a version"
+        own = copy.with_name(copy.name.split(".conflict-")[0])
+        assert copy.suffix == ".partial", f"{copy.name}: there was no other writer, so only a fragment may be left"
+        assert content_of(own.stem).startswith(copy.read_bytes()), f"{copy.name} has bytes that were not written"
         assert not own.exists() or own.read_bytes() != copy.read_bytes(), f"{copy.name} is a needless copy"
 
 

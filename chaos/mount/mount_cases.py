@@ -4,9 +4,11 @@ Arguments name single cases. To run one on a dev cluster: unshare --mount python
 """
 
 import contextlib
+import ctypes
 import errno
 import functools
 import json
+import multiprocessing
 import os
 import random
 import re
@@ -24,7 +26,7 @@ from helpers import dfsctl_json, run
 SEED = int(os.environ.get("SEED", "1"))
 FILES = int(os.environ.get("FILES", "30"))
 ROUNDS = int(os.environ.get("ROUNDS", "1"))
-PATIENCE = 120
+PATIENCE = int(os.environ.get("CHAOS_MOUNT_PATIENCE", "120"))
 MIB = 1 << 20
 DIES_WITH_US = ["setpriv", "--pdeathsig", "KILL"]
 # EX_UNAVAILABLE, as the project's scripts exit where the machine cannot run them.
@@ -45,6 +47,20 @@ def fails_with(number):
         assert error.errno == number, f"{error}, not {errno.errorcode[number]}"
     else:
         raise AssertionError(f"no error, not {errno.errorcode[number]}")
+
+
+def error_of(action, *arguments):
+    try:
+        action(*arguments)
+    except OSError as error:
+        return error.errno
+    return 0
+
+
+def without_retry(name, file):
+    """fsync or close as a program in C calls it. Python would hide EINTR."""
+    if getattr(ctypes.CDLL(None, use_errno=True), name)(file) != 0:
+        raise OSError(ctypes.get_errno(), f"{name}: {os.strerror(ctypes.get_errno())}")
 
 
 def is_mounted(path):
@@ -145,6 +161,35 @@ class Case(contextlib.ExitStack):
     def detach_at_end(self, path):
         self.callback(subprocess.run, ["umount", "--lazy", "--no-canonicalize", path], capture_output=True)
 
+    def open(self, path, flags):
+        """A descriptor that is closed with the case, if not before."""
+        opened = open(os.open(path, flags, 0o644), "r+b" if flags & os.O_RDWR else "wb", buffering=0)
+        self.callback(error_of, opened.close)
+        return opened
+
+    def start(self, *command, **options):
+        """A program that ends with the case."""
+        process = subprocess.Popen([*DIES_WITH_US, *command], **options)
+        self.callback(process.kill)
+        return process
+
+    def overlay(self, upper, folder):
+        """Adds the files of `upper` to a folder of the machine, in this mount namespace alone."""
+        folder = Path(folder).resolve()
+        run("mount", "-n", "-t", "overlay", "-o", f"lowerdir={Path(upper).absolute()}:{folder}", "overlay", folder)
+        self.detach_at_end(folder)
+
+    def install_helper(self):
+        """Lets mount(8) find dfsctl as mount.fuse.dfs."""
+        Path("sbin").mkdir()
+        Path("sbin/mount.fuse.dfs").symlink_to(os.environ["DFSCTL"])
+        self.overlay("sbin", "/sbin")
+
+    def key(self, label, level):
+        """The dfsctl.toml of a new key for the bucket, which is in the file LABEL.key."""
+        dfsctl_json(f"apikey create {self.bucket}-{label} --bucket {self.bucket} {level} --key-file {label}.key")
+        return config_with(f"{label}.key")
+
     def stored(self, key):
         return run(os.environ["DFSCTL"], "cat", f"{self.source}/{key}")
 
@@ -163,29 +208,46 @@ def config_with(key_file):
     return key_file.with_suffix(".toml")
 
 
-def main(*cases):
-    """All cases run, even if one fails."""
+def run_case(action, folder):
+    """Returns an exit code."""
+    name, start = action.__name__, time.monotonic()
+    folder.mkdir()
+    os.chdir(folder)
+    try:
+        with Case(name) as case:
+            dfsctl_json("bucket", "create", case.bucket)
+            action(case)
+    except Lacks as reason:
+        print(f"  LACKS   {name}: {reason}")
+        return LACKS
+    except Exception:
+        report = f"  FAILED  {name} with seed {SEED}\n{traceback.format_exc(limit=-4)}"
+        logs = [f"--- {log.name}\n{log.read_text(errors='replace')[-3000:]}" for log in sorted(folder.glob("*.log"))]
+        print("\n".join([report, *logs]))
+        return 1
+    print(f"  ok      {name} ({time.monotonic() - start:.0f} s)")
+    return 0
+
+
+def main(*cases, beside=()):
+    """All cases run, even if one fails. Those of `beside` mostly wait, so each has a process of its own meanwhile."""
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
     os.umask(0o022)
-    top, failed, lacking = Path.cwd(), [], []
-    known = {case.__name__: case for case in cases}
+    top, known = Path.cwd(), {case.__name__: case for case in [*beside, *cases]}
     if unknown := set(sys.argv[1:]) - set(known):
         sys.exit(f"no case {' '.join(unknown)}: there are {' '.join(known)}")
-    for name in sys.argv[1:] or known:
-        (top / name).mkdir()
-        os.chdir(top / name)
-        start = time.monotonic()
-        try:
-            with Case(name) as case:
-                dfsctl_json("bucket", "create", case.bucket)
-                known[name](case)
-            print(f"  ok      {name} ({time.monotonic() - start:.0f} s)")
-        except Lacks as reason:
-            print(f"  LACKS   {name}: {reason}")
-            lacking.append(name)
-        except Exception:
-            print(f"  FAILED  {name} with seed {SEED}\n{traceback.format_exc(limit=-4)}")
-            for log in sorted((top / name).glob("*.log")):
-                print(f"--- {log.name}\n{log.read_text(errors='replace')[-3000:]}")
-            failed.append(name)
-    sys.exit(f"failed: {' '.join(failed)}" if failed else LACKS if lacking else 0)
+    names = sys.argv[1:] or list(known)
+    started = {name: start_process(run_case, known[name], top / name) for name in names if known[name] in beside}
+    codes = {name: run_case(known[name], top / name) for name in names if name not in started}
+    for name, process in started.items():
+        process.join()
+        codes[name] = process.exitcode
+    failed = [name for name, code in codes.items() if code not in (0, LACKS)]
+    sys.exit(f"failed: {' '.join(failed)}" if failed else max(codes.values()))
+
+
+def start_process(action, *arguments):
+    """A fork that ends with this process. What the action returns is its exit code."""
+    process = multiprocessing.get_context("fork").Process(target=lambda: sys.exit(action(*arguments)), daemon=True)
+    process.start()
+    return process

@@ -20,6 +20,7 @@ from mount_cases import (
     ROUNDS,
     assert_equal,
     config_with,
+    error_of,
     fails_with,
     is_mounted,
     main,
@@ -33,21 +34,12 @@ GUIDE = Path(__file__).resolve().parents[2] / "docs/guides/mount.md"
 FEED_PATIENCE = 40
 
 
-def error_of(action, *arguments):
-    try:
-        action(*arguments)
-    except OSError as error:
-        return error.errno
-    return 0
-
-
 def race(case):
     mounts = [case.mount("a"), case.mount("b", "--config", case.writer())]
     for number, size in enumerate([100, 9 * MIB] * ROUNDS):
         base, name = case.draw.randbytes(size), f"{number}.bin"
         (mounts[0].path / name).write_bytes(base)
         until("the file", (mounts[1].path / name).exists)
-        # No program is started while files are open: a child's close would commit them.
         files = [os.open(mount.path / name, os.O_WRONLY) for mount in mounts]
         os.pwrite(files[0], b"of a", 0)
         os.pwrite(files[1], b"of b", size - 4)
@@ -76,7 +68,7 @@ def changes_appear(case):
     (theirs / "folder").mkdir()
     first = case.draw.randbytes(9 * MIB)
     (theirs / "folder/file").write_bytes(first)
-    until("a new file", lambda: os.listdir(ours) == ["folder"] and (ours / "folder/file").exists(), FEED_PATIENCE)
+    until("a new folder", lambda: os.listdir(ours) == ["folder"], seconds=FEED_PATIENCE)
     with (ours / "folder/file").open("rb") as old:
         (theirs / "folder/file").write_bytes(b"second")
         assert (ours / "folder/file").read_bytes() == b"second", "an open after a close got the old content"
@@ -85,11 +77,11 @@ def changes_appear(case):
             time.sleep(45)
         assert old.read() == first, "an open file changed"
     (theirs / "folder").rename(theirs / "moved")
-    until("a rename", lambda: os.listdir(ours) == ["moved"], FEED_PATIENCE)
+    until("a rename", lambda: os.listdir(ours) == ["moved"], seconds=FEED_PATIENCE)
     # Only a cached listing needs the feed.
     assert os.listdir(ours / "moved") == ["file"]
     dfsctl_json("rm", f"{case.source}/moved/file")
-    until("a deletion", lambda: os.listdir(ours / "moved") == [], FEED_PATIENCE)
+    until("a deletion", lambda: os.listdir(ours / "moved") == [], seconds=FEED_PATIENCE)
 
 
 def same_as_sync(case):
@@ -102,13 +94,10 @@ def same_as_sync(case):
 
 
 def fstab(case):
-    """mount(8) with the line of the guide. Only this mount namespace sees the helper."""
-    point, helpers = Path("mount").absolute(), Path("sbin").absolute()
+    """mount(8) with the line of the guide."""
+    point = Path("mount").absolute()
     point.mkdir()
-    helpers.mkdir()
-    (helpers / "mount.fuse.dfs").symlink_to(os.environ["DFSCTL"])
-    run("mount", "-n", "-t", "overlay", "-o", f"lowerdir={helpers}:{Path('/sbin').resolve()}", "overlay", "/sbin")
-    case.detach_at_end(Path("/sbin").resolve())
+    case.install_helper()
     case.detach_at_end(point)
     line = re.search(r"^dfs://\S+ \S+ (fuse\.dfs .*)", GUIDE.read_text(), re.MULTILINE)[1]
 

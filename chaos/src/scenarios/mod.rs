@@ -314,6 +314,8 @@ pub const SCENARIOS: &[Scenario] = &[
     mount::PROGRAMS,
     mount::SHARING,
     mount::FAULTS,
+    mount::PROMISES,
+    mount::RANDOM,
     released::DATA,
     released::INTERFACE,
     released::MULTIPART,

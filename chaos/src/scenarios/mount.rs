@@ -9,7 +9,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::needs;
 use crate::python;
-use crate::scenario::Weight;
+use crate::scenario::{Tier, Weight};
 
 /// A script's exit code if no case has failed, but this machine cannot run one.
 const LACKS: i32 = 69;
@@ -20,7 +20,7 @@ pub const POSIX: Scenario = Scenario {
     run: |context| {
         needs::file(&["/usr/include/sys/acl.h"], "libacl1-dev")?;
         let tools = needs::installed("crates.sh", "chaos/mount/crates.txt")?;
-        run_script(context, "conformance.py", 1, Some(&tools))
+        run_script(context, "conformance.py", &one_member(), Some(&tools))
     },
     weight: Weight::Busy,
     ..Scenario::DEFAULT
@@ -34,7 +34,7 @@ pub const PROGRAMS: Scenario = Scenario {
         needs::file(&["/usr/bin/git", "/usr/local/bin/git"], "git")?;
         needs::file(&["/usr/bin/rsync"], "rsync")?;
         needs::file(&["/usr/bin/ffmpeg"], "ffmpeg")?;
-        run_script(context, "programs.py", 1, None)
+        run_script(context, "programs.py", &one_member(), None)
     },
     weight: Weight::Busy,
     ..Scenario::DEFAULT
@@ -47,7 +47,7 @@ pub const SHARING: Scenario = Scenario {
             or an erasure code.",
     run: |context| {
         needs::file(&["/usr/bin/fusermount3", "/bin/fusermount3"], "fuse3")?;
-        run_script(context, "sharing.py", 1, None)
+        run_script(context, "sharing.py", &one_member(), None)
     },
     ..Scenario::DEFAULT
 };
@@ -56,19 +56,48 @@ pub const FAULTS: Scenario = Scenario {
     name: "mount-faults",
     about: "Closed files survive kills of the mount, the leader and a node. An outage, a full quota and a revoked key give \
             their errno, and what was written is committed later.",
-    run: |context| run_script(context, "faults.py", 3, None),
+    run: |context| run_script(context, "faults.py", &ClusterOptions::default(), None),
     weight: Weight::Busy,
     ..Scenario::DEFAULT
 };
 
+pub const PROMISES: Scenario = Scenario {
+    name: "mount-promises",
+    about: "Shells, rsync, tail and tar cannot break what the mount's guide promises: no half file replaces a whole one, open \
+            files follow other mounts, and a change costs what it changes. Keys, fstab's contexts and `spool discard` work.",
+    run: |context| {
+        needs::file(&["/usr/bin/rsync"], "rsync")?;
+        run_script(context, "promises.py", &one_member().gateways(1), None)
+    },
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const RANDOM: Scenario = Scenario {
+    name: "mount-random",
+    about: "Processes make seeded calls on two mounts and a local folder, under signals, and all three end equal. An S3 \
+            reader never sees a rewrite that was not closed or synced, also when a signal stops the mount.",
+    run: |context| run_script(context, "random_calls.py", &one_member().gateways(1), None),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+fn one_member() -> ClusterOptions {
+    ClusterOptions::default().metadata(1)
+}
+
 /// The script has a mount namespace of its own, so no mount outlives it.
-fn run_script(context: &Context, script: &str, members: usize, tools: Option<&Path>) -> Result<()> {
+fn run_script(context: &Context, script: &str, options: &ClusterOptions, tools: Option<&Path>) -> Result<()> {
     needs::root()?;
     if !Path::new("/dev/fuse").exists() {
         return needs::missing("it needs FUSE");
     }
-    let python = needs::program(&["python3"], "python3 python3-venv")?;
-    let cluster = Cluster::start(&ClusterOptions::default().metadata(members))?;
+    let python = match options.gateways {
+        0 => needs::program(&["python3"], "python3 python3-venv")?,
+        _ => needs::installed("venv.sh", "chaos/s3/requirements.txt")?,
+    };
+    let cluster = Cluster::start(options)?;
     let mut isolated = Command::new("setpriv");
     isolated
         .args(["--pdeathsig", "TERM", "unshare", "--mount", "--propagation", "private"])
@@ -82,6 +111,7 @@ fn run_script(context: &Context, script: &str, members: usize, tools: Option<&Pa
         .env("FSX_OPERATIONS", amount("CHAOS_FSX_OPERATIONS", 2000, 100_000).to_string())
         .env("FILES", amount("CHAOS_MOUNT_FILES", 30, 1500).to_string())
         .env("ROUNDS", amount("CHAOS_MOUNT_ROUNDS", 1, 10).to_string())
+        .env("DATA_DIR", cluster.data_dir())
         .env("SEED", context.seed.to_string())
         .status()?;
     if status.code() == Some(LACKS) {

@@ -1,0 +1,153 @@
+"""Renames, removals and inode numbers."""
+
+import errno
+import os
+import re
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from helpers import dfsctl_json, run
+from mount_cases import ROUNDS, error_of, fails_with, until
+from objects import Objects, visit
+
+
+def moved_folder_is_not_made_again(case):
+    ours, theirs, objects = case.mount("a").path, case.mount("b").path, Objects(case)
+    objects.put("job/first", b"first")
+    folder = os.open(ours / "job", os.O_RDONLY)
+    case.callback(error_of, os.close, folder)
+    (theirs / "job").rename(theirs / "done")
+
+    def write():
+        with open(os.open("next", os.O_WRONLY | os.O_CREAT, dir_fd=folder), "wb") as file:
+            file.write(b"next")
+
+    errors = {"done/next": error_of(write), "done/sub/": error_of(lambda: os.mkdir("sub", dir_fd=folder))}
+    assert set(errors.values()) <= {0, errno.ESTALE, errno.ENOENT}, errors
+    assert objects.keys() == ["done/first", *[key for key, error in errors.items() if not error]], objects.keys()
+
+
+def open_file_follows_its_folder(case):
+    dfsctl_json("bucket set", case.bucket, "--versioning", "on")
+    ours, theirs, objects = case.mount("a").path, case.mount("b").path, Objects(case)
+    for mover in [ours, theirs]:
+        old, new = f"old-{mover.name}", f"new-{mover.name}"
+        objects.put(f"{old}/file", b"first")
+        with (ours / old / "file").open("r+b", buffering=0) as file:
+            (mover / old).rename(mover / new)
+            file.write(b"second")
+        assert objects.get(f"{new}/file") == b"second"
+        with (ours / new / "file").open("ab", buffering=0) as file:
+            (mover / new / "file").rename(mover / new / "renamed")
+            file.write(b", third")
+        assert objects.get(f"{new}/renamed") == b"second, third"
+    assert objects.keys() == ["new-a/renamed", "new-b/renamed"], objects.keys()
+
+
+def touch_on_two_mounts(case):
+    """The calls of two `touch` commands, interleaved."""
+    tops, objects = [case.mount(name).path for name in "ab"], Objects(case)
+    objects.put("old", b"content")
+    for name in ["new", "old"]:
+        files = [case.open(top / name, os.O_WRONLY | os.O_CREAT) for top in tops]
+        for file in files:
+            os.utime(file.fileno())
+        for file in files:
+            file.close()
+    until("the new file", lambda: objects.get("new") == b"")
+    until("empty spools", lambda: not any(mount["files"] for top in tops for mount in spools_of(top)))
+    assert objects.keys() == ["new", "old"] and objects.get("old") == b"content", objects.keys()
+
+
+def spools_of(mount_point):
+    return dfsctl_json("spool ls", mount_point)["mounts"]
+
+
+def inode_numbers_outlive_remount(case):
+    objects, names = Objects(case), ["one", "two", "one/file", "two/file"]
+    for folder in names[:2]:
+        objects.put(f"data/{folder}/file", folder.encode())
+    mount = case.mount("mount")
+    backup = ["tar", "--listed-incremental=snapshot", "--no-check-device", "-C", mount.path, "-cf"]
+    before = {name: (mount.path / "data" / name).stat().st_ino for name in names}
+    run(*backup, "full.tar", "data")
+    mount.remount()
+    assert {name: (mount.path / "data" / name).stat().st_ino for name in reversed(names)} == before
+    run(*backup, "next.tar", "data")
+    for archive in ["full.tar", "next.tar"]:
+        run("tar", "--listed-incremental=/dev/null", "-xf", archive)
+    assert [Path("data", folder, "file").read_text() for folder in names[:2]] == names[:2]
+
+
+def renames_are_atomic(case):
+    """One page of a listing is one state of the bucket."""
+    objects, files = Objects(case), [f"{number}" for number in range(8)]
+    for key in ["file-0", *[f"folder-0/{name}" for name in files]]:
+        objects.put(key, b"content")
+    top = case.mount("mount").path
+
+    def rename():
+        for number in range(10 * ROUNDS):
+            for kind in ["file", "folder"]:
+                (top / f"{kind}-{number}").rename(top / f"{kind}-{number + 1}")
+
+    with ThreadPoolExecutor() as pool:
+        mover, is_done = pool.submit(rename), False
+        while not is_done:
+            is_done, (file, *keys) = mover.done(), objects.keys()
+            assert re.fullmatch(r"file-\d+", file), file
+            assert keys == [f"{keys[0].split('/')[0]}/{name}" for name in files], keys
+        mover.result()
+    assert file == f"file-{10 * ROUNDS}"
+
+
+def folder_moves_whole_or_not_at_all(case):
+    Path("old").mkdir()
+    for number in range(1025):
+        Path("old", str(number)).touch()
+    dfsctl_json("put -r -T old", f"{case.source}/old")
+    objects, top = Objects(case), case.mount("mount").path
+    with fails_with(errno.EXDEV):
+        (top / "old").rename(top / "new")
+    (top / "old/1024").unlink()
+    (top / "old").rename(top / "new")
+    assert objects.keys() == sorted(f"new/{number}" for number in range(1024))
+
+
+def links_end_with_their_folder(case):
+    """The links are the owner's, and another user moves and removes the folders."""
+    objects, top = Objects(case), case.mount("mount", "--config", case.writer()).path
+    links = {}
+    for name in ["moved", "removed"]:
+        (top / name).mkdir()
+        (top / name / "file").write_bytes(b"shared")
+        links[name] = dfsctl_json("share", f"{case.source}/{name}/")["url"].rstrip("/")
+        assert visit(f"{links[name]}/file") == (200, b"shared")
+    (top / "moved").rename(top / "elsewhere")
+    run("rm", "-r", top / "removed")
+    for name, url in links.items():
+        objects.put(f"{name}/file", b"secret")
+        assert visit(f"{url}/file")[0] in (403, 404, 410), f"the link of the {name} folder still works"
+
+
+def rmdir_spares_content(case):
+    objects = Objects(case)
+    objects.put("x/", b"content under a key with a closing slash")
+    with fails_with(errno.ENOTEMPTY):
+        (case.mount("mount").path / "x").rmdir()
+    assert objects.keys() == ["x/"]
+
+
+def hidden_keys_are_named(case):
+    objects = Objects(case)
+    objects.put("folder//hidden", b"content")
+    mount = case.mount("mount")
+    run("rm", "-rf", mount.path / "folder", code=1)
+    assert "folder//" in mount.log.read_text() and "folder//hidden" in objects.keys()
+
+
+CASES = [
+    *[moved_folder_is_not_made_again, open_file_follows_its_folder, touch_on_two_mounts],
+    *[inode_numbers_outlive_remount, renames_are_atomic, links_end_with_their_folder],
+    *[folder_moves_whole_or_not_at_all, rmdir_spares_content, hidden_keys_are_named],
+]
