@@ -186,6 +186,8 @@ fn write_over(
     // This comes before anything is dropped, because what is replaced may have the same manifest.
     manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;
     let new = nth_unused_id(ctx.position, index.unwrap_or(0));
+    // The caller has not written this content, and it has no other version. As an interim one it would lose its protection.
+    let edit = c.edit.as_deref().map(|edit| v1::EditFacts { writer_id: Default::default(), ..edit.clone() });
     let target = Target {
         bucket_id,
         bucket,
@@ -193,7 +195,7 @@ fn write_over(
         file_id: new,
         spare_id: new,
         if_version: c.if_to_version,
-        edit: c.edit.as_deref(),
+        edit: edit.as_ref(),
     };
     let file_id = install(ctx, &target, &row)?;
     let position = ctx.position;

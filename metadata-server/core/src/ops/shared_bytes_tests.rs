@@ -186,6 +186,22 @@ fn the_commits_of_one_open_are_one_write() {
     assert_eq!(case.bytes(Part::Protected), 2 * MIB);
 }
 
+/// Bob renamed Ann's files onto one name with one writer id, which made each an interim version of the next.
+#[test]
+fn a_writer_id_on_a_rename_takes_no_protection_away() {
+    let (mut case, writer_id) = (Case::new(Versioning::Off, Some(3)), fresh());
+    case.world.ok(case.bob, put_inline(&case.photos, "log", b""));
+    for name in ["a", "b"] {
+        case.world.ok(case.ann, put_inline(&case.photos, name, name.as_bytes()));
+        let facts =
+            v1::EditFacts { writer_id: writer_id.clone(), ..edit_of(&case.world, &case.photos, "log") };
+        case.world.ok(case.bob, marked(rename(&case.photos, name, "log"), facts));
+    }
+    let now = query::clock(&case.world.kv).unwrap().cluster_ms;
+    let of_a = &case.versions("log")[1].1;
+    assert_eq!((of_a.size, of_a.protected, of_a.expires_ms - now), (1, true, KEEP_MS));
+}
+
 #[derive(Clone, Debug)]
 enum Op {
     Edit { key: u8, chunks: Vec<u8>, writer: u8 },
