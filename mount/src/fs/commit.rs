@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dfs_client::ErrorCode;
-use dfs_client::attributes::{GID, MODE, UID, outlives_content};
+use dfs_client::attributes::{GID, MODE, UID, needs_new_version, outlives_content};
 
 use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
 use metrics::counter;
@@ -369,7 +369,7 @@ impl FileSystem {
     ) -> Result<()> {
         let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
         let (key, object) = (journal.key.clone(), version_of(&committed, journal.size, &journal.labels));
-        let is_interim = state.writer != 0 && !committed.is_permanent;
+        let is_interim = state.only_writer() != 0 && !committed.is_permanent;
         let replaced = state.base.replace(Arc::clone(&object));
         if let Some(replaced) = replaced.filter(|_| is_interim && state.interim == Some(state.writer)) {
             self.drop_version(replaced, Some(key.clone()));
@@ -418,7 +418,12 @@ impl FileSystem {
             let attributes = &BTreeMap::new();
             let is_needless = match &edited {
                 Some(key) => {
-                    store.mutate(Mutation::SetAttributes { key, attributes, if_version: None }).await.is_ok()
+                    match store.mutate(Mutation::SetAttributes { key, attributes, if_version: None }).await {
+                        Ok(_) => true,
+                        Err(error) if needs_new_version(&error) => false,
+                        // The level is not known.
+                        Err(_) => return,
+                    }
                 }
                 None => false,
             };

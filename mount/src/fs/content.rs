@@ -168,6 +168,7 @@ impl FileSystem {
             return Err(of_spool(error).into());
         }
         let (size, cost, time_ns) = (draft.journal.size, draft.cost, now_ns());
+        state.has_several_writers = !is_new && (state.has_several_writers || state.writer != handle);
         (state.draft, state.writer) = (Some(draft), handle);
         if let Some(writer) = state.writers.get_mut(&handle) {
             writer.has_changed = true;

@@ -30,6 +30,12 @@ impl FileState {
         self.is_new() && path::split(from).0 == path::split(to).0
     }
 
+    /// The handle whose earlier commit the draft goes on from; 0 if there is none. What another handle has truncated or
+    /// overwritten is no interim version.
+    pub(super) fn only_writer(&self) -> u64 {
+        if self.has_several_writers { 0 } else { self.writer }
+    }
+
     /// The labels of a file that becomes a copy of `source`. It keeps its own, unless it is new and has the source's name: `mv`
     /// copies the files of a folder that cannot move in one step.
     pub(super) fn labels_as_copy(&mut self, source: &Object, from: &str, to: &str) -> Labels {
@@ -53,7 +59,7 @@ impl FileSystem {
             Attr::of_file(&Object { labels: journal.labels.clone(), ..Object::default() }, &self.options);
         let keeps_attributes =
             state.base().is_some_and(|base| Attr::of_file(base, &self.options).has_access_of(&sent));
-        Some(EditMark { writer_id: self.writer_id(state.writer), keeps_attributes })
+        Some(EditMark { writer_id: self.writer_id(state.only_writer()), keeps_attributes })
     }
 
     /// A call by path has the handle 0.

@@ -35,6 +35,8 @@ pub(crate) struct FileState {
     pub(super) is_set_aside: bool,
     /// The handle that made the last change.
     pub(super) writer: u64,
+    /// The draft also has changes of another one.
+    pub(super) has_several_writers: bool,
     /// The next close commits. A file that was only created or truncated waits for its release: a shell closes a
     /// duplicate of the descriptor before `>` has written anything.
     pub(super) is_due: bool,

@@ -48,6 +48,25 @@ async fn only_one_mount_gets_a_lock_file_and_its_interim_versions_go() {
     assert_eq!(kept, [b"ab".to_vec(), b"abc".to_vec()]);
 }
 
+/// A daemon wrote one more line before the commit, and the log that another program had emptied went as its interim version.
+#[tokio::test]
+async fn what_another_handle_overwrites_is_no_interim_version() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    let daemon = mount.create("log", false).await.unwrap();
+    mount.write(daemon, 0, b"old").await;
+    mount.fs.fsync(daemon.0, daemon.1).await.unwrap();
+    let other = mount.open("log", Access::Write).await.unwrap();
+    mount.write(other, 0, b"new").await;
+    mount.write(daemon, 3, b"!").await;
+    mount.fs.fsync(daemon.0, daemon.1).await.unwrap();
+    for _ in 0..10 {
+        tokio::task::yield_now().await;
+    }
+    let kept: Vec<_> = model.state().versions.values().map(|chunks| chunks.concat()).collect();
+    assert_eq!(kept, [b"old".to_vec(), b"new!".to_vec()]);
+}
+
 #[tokio::test]
 async fn a_handle_keeps_its_version_and_an_open_gets_the_new_one() {
     let model = Model::new();
