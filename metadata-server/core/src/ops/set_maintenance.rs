@@ -106,13 +106,17 @@ mod tests {
             let all = query::server_maintenances(&cluster, v1::Moment { cluster_ms, unix_ms: 0 });
             all.into_iter().map(|one| one.name).collect()
         };
-        world.fails(admin, set("b", &["b-meta"], 1000), ErrorCode::FailedPrecondition);
+        world.fails(admin, set("b", &["b-meta"], MAX_MAINTENANCE_MS), ErrorCode::FailedPrecondition);
         world.ok(admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_11 }));
-        world.fails(admin, set("b; rm", &["b-meta"], 1000), ErrorCode::InvalidArgument);
-        world.fails(admin, set("b", &["b-meta"; MAX_SERVERS + 1], 1000), ErrorCode::LimitExceeded);
-        world.ok(admin, set("b-meta", &["b-meta"], 1000));
-        world.ok(admin, set("c", &["c-meta", "gateway"], 1000));
-        world.ok(admin, set("b", &["b-meta", "gateway"], 1000));
+        world.fails(admin, set("b; rm", &["b-meta"], MAX_MAINTENANCE_MS), ErrorCode::InvalidArgument);
+        world.fails(
+            admin,
+            set("b", &["b-meta"; MAX_SERVERS + 1], MAX_MAINTENANCE_MS),
+            ErrorCode::LimitExceeded,
+        );
+        world.ok(admin, set("b-meta", &["b-meta"], MAX_MAINTENANCE_MS));
+        world.ok(admin, set("c", &["c-meta", "gateway"], MAX_MAINTENANCE_MS));
+        world.ok(admin, set("b", &["b-meta", "gateway"], MAX_MAINTENANCE_MS));
         assert_eq!(noted(&world, 0), ["c", "b"]);
         assert_eq!(noted(&world, u64::MAX), [""; 0]);
         world.ok(admin, set("b", &["b-meta", "gateway"], 0));
