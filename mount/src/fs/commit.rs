@@ -1,29 +1,23 @@
 //! Makes a draft the next version of its file. Each commit is conditional, and the loser of a race is saved under a conflict
 //! key. After any other failure the draft stays in the spool, synced, and is retried.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use dfs_client::ErrorCode;
-use dfs_client::attributes::{GID, MODE, UID, needs_new_version, outlives_content};
-
-use dfs_types::limits::{MAX_INLINE_BYTES, chunk_bytes_at};
+use dfs_client::attributes::outlives_content;
 use metrics::counter;
 
 use super::conflicts::needless;
-use super::superseded::{may_be_superseded, superseded};
-use super::{BACKOFF, FileState, FileSystem, lock, timed_out, within};
+use super::send::{Attempt, Published};
+use super::superseded::superseded;
+use super::{BACKOFF, FileState, FileSystem, timed_out};
 use crate::attr::now_ns;
 use crate::cache::Node;
-use crate::draft::{Draft, Journal};
 use crate::error::{Errno, Result, is_transient};
-use crate::layout;
 use crate::lineage;
-use crate::store::{Committed, Content, Edit, EditMark, Labels, Mutation, Object, StoreResult, Upload};
-use crate::telemetry::{COMMITS, UPLOADED_BYTES};
+use crate::store::{Committed, Content, Labels, Object, StoreResult};
+use crate::telemetry::COMMITS;
 
 /// For a step of a commit that no caller waits for. The SDK gives up much earlier if nothing moves.
 const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
@@ -31,8 +25,6 @@ const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
 const SDK_PATIENCE: Duration = Duration::from_secs(30);
 /// A draft that is younger was written at the same time as any rename that its creation has not seen.
 const AS_CURRENT: Duration = Duration::from_millis(3);
-/// After a drop of a version was refused or needless. The key can be replaced by one that may.
-const DROP_BACKOFF: Duration = Duration::from_secs(3600);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Patience {
@@ -47,58 +39,6 @@ pub(super) enum Destination {
     /// The draft's own key, or a conflict key.
     File,
     Fragment,
-}
-
-/// An upload that runs while the file is written. The spool keeps its bytes too, so dropping it loses nothing.
-pub(crate) struct Stream {
-    upload: Box<dyn Upload>,
-    sent: u64,
-}
-
-/// One attempt of a commit.
-#[derive(Clone, Copy)]
-pub(super) struct Attempt<'a> {
-    pub draft: &'a Draft,
-    pub pin: Option<&'a Arc<dyn Content>>,
-    pub key: &'a str,
-    pub if_version: u64,
-    pub size: u64,
-    pub labels: &'a Labels,
-    pub edit: Option<EditMark>,
-    /// Sends all chunks, and keeps none.
-    pub rewrites: bool,
-    /// For each step.
-    pub limit: Duration,
-}
-
-impl<'a> Attempt<'a> {
-    /// All of the draft, to its own key.
-    pub fn of(draft: &'a Draft, pin: Option<&'a Arc<dyn Content>>, limit: Duration) -> Self {
-        let Journal { key, if_version, size, labels, .. } = &draft.journal;
-        Self {
-            draft,
-            pin,
-            key,
-            if_version: *if_version,
-            size: *size,
-            labels,
-            edit: None,
-            rewrites: true,
-            limit,
-        }
-    }
-}
-
-/// A new version, with its content if that is small.
-pub(super) type Published = (Committed, Option<Bytes>);
-
-impl FileState {
-    /// The content from this offset on is about to change.
-    pub(super) fn unstream(&mut self, offset: u64) {
-        if self.stream.as_ref().is_some_and(|stream| offset < stream.sent) {
-            (self.stream, self.is_random) = (None, offset > 0);
-        }
-    }
 }
 
 impl FileSystem {
@@ -151,33 +91,6 @@ impl FileSystem {
                 self.postpone(number, state, &error);
                 Err(Errno::of(&error))
             }
-        }
-    }
-
-    /// Uploads the chunks of a new file that are complete, after a write that ended at `end`.
-    pub(super) async fn stream(&self, number: u64, state: &mut FileState, end: u64) {
-        let is_kept = self.tree().inodes.dirty.get(&number).is_some_and(|backlog| backlog.error.is_none());
-        let Some(draft) = state.draft.as_ref().filter(|draft| is_kept && draft.journal.inherited == 0) else {
-            return;
-        };
-        while !state.is_random {
-            let sent = state.stream.as_ref().map_or(0, |stream| stream.sent);
-            let (length, limit) = (chunk_bytes_at(sent), self.options.timeout);
-            if end < sent + length || draft.journal.extents.unwritten(sent, sent + length).is_some() {
-                return;
-            }
-            let upload = match state.stream.take() {
-                Some(stream) => Ok(stream.upload),
-                None => within(limit, self.store.upload(&draft.journal.key, 0)).await,
-            };
-            // After a failure the commit sends everything, and reports what is wrong.
-            let attempt = Attempt::of(draft, None, limit);
-            if let Ok(mut upload) = upload
-                && self.push(&mut upload, attempt, sent, length).await.is_ok()
-            {
-                state.stream = Some(Stream { upload, sent: sent + length });
-            }
-            state.is_random = state.stream.is_none();
         }
     }
 
@@ -268,99 +181,6 @@ impl FileSystem {
         Ok(None)
     }
 
-    pub(super) async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
-        let Attempt { draft, pin, key, if_version, size, labels, edit: mark, rewrites, limit } = attempt;
-        let journal = &draft.journal;
-        if let Some(from) = journal.copy_of().filter(|from| from.size == size) {
-            match within(
-                limit,
-                self.store.mutate(Mutation::Copy { from, key, labels, if_version, edit: mark }),
-            )
-            .await
-            {
-                // The source was replaced. The pin may still read it.
-                Err(error) if may_be_superseded(&error) => {}
-                outcome => return Ok((outcome?, None)),
-            }
-        }
-        if size <= MAX_INLINE_BYTES as u64 {
-            let content = self.fill(draft, pin, 0, size).await?.freeze();
-            let put =
-                Mutation::Put { key, content: &content, labels, if_version: Some(if_version), edit: mark };
-            let committed = within(limit, self.store.mutate(put)).await?;
-            counter!(UPLOADED_BYTES).increment(size);
-            return Ok((committed, Some(content)));
-        }
-        let edit = match pin.filter(|_| !rewrites) {
-            Some(pin) => match within(limit, pin.edit(key, size)).await {
-                // The upload or the reads below tell which of the two is refused.
-                Err(error) if may_be_superseded(&error) => None,
-                edit => edit?,
-            },
-            None => None,
-        };
-        let (mut upload, old, sent) = match (edit, stream) {
-            (Some(Edit { upload, chunks }), _) => (upload, chunks, 0),
-            (None, Some(Stream { upload, sent })) => (upload, Vec::new(), sent),
-            (None, None) => (within(limit, self.store.upload(key, size)).await?, Vec::new(), 0),
-        };
-        let is_written = |start, end| journal.extents.within(start, end).next().is_some();
-        for piece in layout::cut(&old, journal.inherited, size, is_written) {
-            match piece.kept {
-                Some(index) => within(limit, upload.keep(index)).await?,
-                None if piece.offset < sent => {}
-                None => self.push(&mut upload, attempt, piece.offset, piece.size).await?,
-            }
-        }
-        Ok((within(limit, upload.commit(labels, if_version, mark)).await?, None))
-    }
-
-    async fn push(
-        &self,
-        upload: &mut Box<dyn Upload>,
-        attempt: Attempt<'_>,
-        offset: u64,
-        length: u64,
-    ) -> StoreResult<()> {
-        let _buffer =
-            tokio::time::timeout(attempt.limit, self.buffers.acquire()).await.map_err(|_| timed_out())?;
-        let chunk = self.fill(attempt.draft, attempt.pin, offset, length).await?;
-        counter!(UPLOADED_BYTES).increment(length);
-        within(attempt.limit, upload.push(chunk)).await
-    }
-
-    /// The current version, if it is this draft byte for byte: an attempt whose response was lost has made it. Without a pin
-    /// the inherited bytes are not compared, but the size, the mtime in nanoseconds and all that was written still are.
-    pub(super) async fn find_own(&self, attempt: Attempt<'_>) -> StoreResult<Option<Object>> {
-        let Attempt { draft, pin, key, if_version, size, labels, edit, .. } = attempt;
-        let (journal, step) = (&draft.journal, chunk_bytes_at(0));
-        let Some((object, content)) = self.patiently(|| self.store.open(key)).await? else {
-            return Ok(None);
-        };
-        // An edit may have inherited a `chmod` by another client.
-        let is_sent = |(name, _): &(&String, &String)| {
-            !(edit.is_some_and(|edit| edit.keeps_attributes) && [MODE, UID, GID].contains(&name.as_str()))
-        };
-        let has_labels =
-            object.labels.metadata.iter().filter(is_sent).eq(labels.metadata.iter().filter(is_sent));
-        if object.version == if_version || object.size != size || !has_labels {
-            return Ok(None);
-        }
-        for offset in (0..object.size).step_by(step as usize) {
-            let length = step.min(object.size - offset);
-            let is_inherited = offset + length <= journal.inherited
-                && journal.extents.within(offset, offset + length).next().is_none();
-            if is_inherited && pin.is_none() {
-                continue;
-            }
-            let theirs = self.patiently(|| content.read(offset, length)).await?;
-            if self.fill(draft, pin.or(Some(&content)), offset, length).await?[..] != theirs[..] {
-                return Ok(None);
-            }
-        }
-        Ok(Some(object))
-    }
-
     pub(super) async fn finish(
         &self,
         number: u64,
@@ -403,39 +223,6 @@ impl FileSystem {
         self.hold(number, state).await;
         self.remove_fragment(state).await;
         Ok(())
-    }
-
-    /// Old versions count in full for quotas. If this fails, the version goes after the bucket's keep time.
-    ///
-    /// `edited`: the key at which the same writer has replaced it. From feature level 11 on the cluster ends such a version by
-    /// itself, after its readers.
-    pub(super) fn drop_version(&self, object: Arc<Object>, edited: Option<String>) {
-        let (store, paused) = (Arc::clone(&self.store), Arc::clone(&self.drops_paused));
-        if edited.is_some() && lock(&self.drops_paused).is_some_and(|at| at.elapsed() < DROP_BACKOFF) {
-            return;
-        }
-        tokio::spawn(async move {
-            let attributes = &BTreeMap::new();
-            let is_needless = match &edited {
-                Some(key) => {
-                    match store.mutate(Mutation::SetAttributes { key, attributes, if_version: None }).await {
-                        Ok(_) => true,
-                        Err(error) if needs_new_version(&error) => false,
-                        // The level is not known.
-                        Err(_) => return,
-                    }
-                }
-                None => false,
-            };
-            if is_needless
-                || store
-                    .mutate(Mutation::Drop { object: &object })
-                    .await
-                    .is_err_and(|error| error.code == ErrorCode::PermissionDenied)
-            {
-                *lock(&paused) = Some(Instant::now());
-            }
-        });
     }
 }
 

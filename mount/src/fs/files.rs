@@ -7,8 +7,9 @@ use std::time::Instant;
 use dfs_types::limits::MAX_INLINE_BYTES;
 
 use super::FileSystem;
-use super::commit::{Patience, Stream};
+use super::commit::Patience;
 use super::fragments::StagedFragment;
+use super::send::Stream;
 use crate::attr::Attr;
 
 use crate::draft::Draft;

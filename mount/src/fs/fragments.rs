@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use dfs_client::ErrorCode;
 use dfs_client::attributes::outlives_content;
 
-use super::commit::{Attempt, Destination, Patience, Published, version_of};
+use super::commit::{Destination, Patience, version_of};
+use super::send::{Attempt, Published};
 use super::{FileState, FileSystem};
 use crate::cache::Node;
 use crate::draft::{Draft, Record};

@@ -9,6 +9,7 @@ mod checkpoints;
 mod commit;
 mod conflicts;
 mod content;
+mod drops;
 mod edits;
 mod feed;
 mod files;
@@ -20,6 +21,7 @@ mod names;
 mod rename;
 mod retry;
 mod rights;
+mod send;
 mod superseded;
 mod versions;
 

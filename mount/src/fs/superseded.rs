@@ -11,7 +11,7 @@ use bytes::Bytes;
 use dfs_client::attributes::outlives_content;
 use dfs_client::{DfsError, ErrorCode};
 
-use super::commit::{Attempt, Published};
+use super::send::{Attempt, Published};
 use super::{FileState, FileSystem};
 use crate::error::is_transient;
 use crate::store::{Committed, Content, Edit, Object, StoreResult};
