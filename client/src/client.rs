@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use dfs_types::LeaseId;
 use transport::Tls;
 
 use crate::awake::Awake;
@@ -28,6 +29,8 @@ pub struct Client {
     pub(crate) shared_memory: Option<Memory>,
     /// These reads look here first.
     pub(crate) cache: Option<ChunkCache>,
+    /// Changes through this handle are refused once it is revoked.
+    pub(crate) lease: Option<LeaseId>,
 }
 
 /// What clones share. The client of a gateway has one for each credential; these share everything but the credential.
@@ -64,7 +67,7 @@ impl Client {
         let pace = Arc::new(Pace::new(config.parallel_chunks));
         let config = Arc::new(config);
         let inner = Arc::new(Inner { config, rpc, dials, longest, awake, pace });
-        Ok(Self { memory_bytes, shared_memory: None, cache: None, inner })
+        Ok(Self { memory_bytes, shared_memory: None, cache: None, lease: None, inner })
     }
 
     /// A client by a `dfsctl.toml`.

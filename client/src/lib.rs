@@ -67,14 +67,16 @@ mod watch;
 
 pub use allocator::keep_freed_memory;
 pub use calls::InvitationOptions;
-pub use calls::{EndedLinks, FolderLinks, NewLink, QuotaOf, RenamedPrefix};
+pub use calls::{
+    EndedLinks, FolderLinks, LEASE_RENEWAL, Lease, LockMode, MovedFolder, NewLink, QuotaOf, RenamedPrefix,
+};
 pub use chunk_format::buffers::keep_buffers;
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;
 pub use config::Config;
 pub use dfs_proto::v1;
-pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, Tags, UploadId};
+pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, LeaseId, Tags, UploadId};
 pub use get::{
     ChallengeOutcome, ChallengedCopy, ChunkCache, LeafProver, NodePossession, PinnedFile, PossessionReport,
     ProveOptions, ReadRange, ReadStream, SealedExtent,

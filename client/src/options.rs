@@ -207,6 +207,8 @@ pub struct PutOptions {
     pub origin: Option<v1::Origin>,
     /// Keeps type, metadata, tags and ACL of the version that is replaced. Multipart uploads ignore it.
     pub edit: Option<v1::Edit>,
+    /// The commit is refused if this lease is revoked by then. Multipart uploads ignore it.
+    pub lease: Option<dfs_types::LeaseId>,
     /// Counts what was sent and acknowledged.
     pub progress: Option<Progress>,
     /// Only for sources that are files. The put notes here what it has sent, so that the same put can go on after an

@@ -203,8 +203,11 @@ impl Rpc {
             // Ids are in order of time. The metadata service keeps the result of each request for a while, and that is
             // cheaper if new rows stand next to each other.
             let request_id = RequestId::generate(&SystemClock::default(), &OsEntropy);
-            let mutation =
-                v1::Mutation { request_id: request_id.to_vec().into(), seen_position: self.servers.seen() };
+            let mutation = v1::Mutation {
+                request_id: request_id.to_vec().into(),
+                seen_position: self.servers.seen(),
+                ..Default::default()
+            };
             let request = build(mutation);
             let (outcome, ambiguous) = self.attempts(dials, &deadline, &id, &request, answer).await;
             match outcome {

@@ -50,5 +50,5 @@ pub fn is_refusal(code: ErrorCode) -> bool {
 }
 
 fn mutation() -> Option<v1::Mutation> {
-    Some(v1::Mutation { request_id: OsEntropy.array::<16>().to_vec().into(), seen_position: 0 })
+    Some(v1::Mutation { request_id: OsEntropy.array::<16>().to_vec().into(), ..Default::default() })
 }

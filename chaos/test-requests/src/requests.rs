@@ -72,6 +72,14 @@ cases! {
     rename_prefix: RenamePrefixRequest, Write, |t| {
         mutation: mutation(), from: format!("/{}/folder", t.bucket), to: format!("/{}/moved", t.bucket)
     };
+    move_folder: MoveFolderRequest, Write, |t| {
+        mutation: mutation(), from: format!("/{}/folder", t.bucket), to: format!("/{}/moved-in-pages", t.bucket)
+    };
+    get_folder_move: GetFolderMoveRequest, Write, |t| { bucket: t.bucket.clone(), move_id: 1 };
+    set_lease: SetLeaseRequest, Write, |t| {
+        mutation: mutation(), action: v1::LeaseAction::Begin.into(), path: format!("/{}/x", t.bucket)
+    };
+    lock_file: LockFileRequest, Write, |t| { path: format!("/{}/x", t.bucket), mode: v1::FileLockMode::Shared.into() };
     // Reading an old version and writing it somewhere: only who manages the bucket may do both.
     copy: CopyRequest, Manage, |t| { mutation: mutation(), from: t.old(), to: format!("/{}/z", t.bucket) };
     copy_batch: CopyBatchRequest, Manage, |t| {

@@ -1,5 +1,7 @@
 //! Calls about files: look, list, delete, rename, copy.
 
+use std::collections::BTreeMap;
+
 use dfs_proto::v1;
 use dfs_types::{ChunkId, ChunkKey, DfsError, DfsPath, ErrorCode};
 use futures::Stream;
@@ -209,13 +211,21 @@ impl Client {
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
     /// stay under their key, and where a bucket policy protects them.
     pub async fn rename(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, None).await
+        self.rename_file(from, to, condition, None, &BTreeMap::new()).await
     }
 
     /// The same for a temporary file that has the new content of `to`, which keeps its type, tags and ACL ([`v1::Edit`]). Those of
-    /// the temporary file are lost.
-    pub async fn rename_as_edit(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, Some(v1::Edit::default())).await
+    /// the temporary file are lost. `attributes` are set in the same step, as by [`set_attributes`](Self::set_attributes). If the
+    /// edit has the writer id with which that file was made, its name keeps no version.
+    pub async fn rename_as_edit(
+        &self,
+        from: &str,
+        to: &str,
+        condition: Condition,
+        edit: v1::Edit,
+        attributes: &BTreeMap<String, String>,
+    ) -> Result<v1::FileInfo> {
+        self.rename_file(from, to, condition, Some(edit), attributes).await
     }
 
     async fn rename_file(
@@ -224,6 +234,7 @@ impl Client {
         to: &str,
         condition: Condition,
         edit: Option<v1::Edit>,
+        attributes: &BTreeMap<String, String>,
     ) -> Result<v1::FileInfo> {
         let (from, to): (DfsPath, DfsPath) = (from.parse()?, to.parse()?);
         let build = |mutation| v1::RenameRequest {
@@ -233,6 +244,7 @@ impl Client {
             if_version: condition.if_version,
             if_to_version: condition.if_to_version,
             edit: edit.clone(),
+            attributes: attributes.clone().into_iter().collect(),
         };
         self.change(build).await
     }

@@ -8,6 +8,7 @@ mod buckets;
 mod cluster;
 mod cors;
 mod enrollment;
+mod file_locks;
 mod files;
 mod find;
 mod folder_grants;
@@ -29,8 +30,9 @@ mod s3_keys;
 mod tags;
 mod users;
 
+pub use file_locks::{LEASE_RENEWAL, Lease, LockMode};
 pub use folder_links::{EndedLinks, FolderLinks};
-pub use folders::RenamedPrefix;
+pub use folders::{MovedFolder, RenamedPrefix};
 pub use links::NewLink;
 pub use quotas::QuotaOf;
 pub use users::InvitationOptions;
@@ -48,6 +50,7 @@ impl Client {
     /// Makes a change, within the same deadline. The mutation is the same in all tries, so that the service makes the change
     /// once.
     async fn change<Q: Question>(&self, build: impl Fn(v1::Mutation) -> Q + Send) -> Result<Q::Answer> {
+        let build = move |mutation| build(self.fenced(mutation, None));
         self.inner.rpc.mutate(&self.inner.dials, self.operation(), build).await
     }
 }

@@ -102,7 +102,7 @@ pub(crate) async fn commit(
     deferred: Option<v1::DeferredContent>,
 ) -> Result<v1::CommitUploadResponse> {
     let build = |mutation| v1::CommitUploadRequest {
-        mutation: Some(mutation),
+        mutation: Some(client.fenced(mutation, options.lease)),
         upload_id: upload.to_vec().into(),
         chunks: content.chunks,
         size: content.size,

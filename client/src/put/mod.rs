@@ -193,7 +193,7 @@ impl Client {
         options: &PutOptions,
     ) -> Result<v1::CommitUploadResponse> {
         let build = |mutation| v1::PutInlineRequest {
-            mutation: Some(mutation),
+            mutation: Some(self.fenced(mutation, options.lease)),
             path: path.to_string(),
             content: content.clone(),
             if_version: options.if_version,

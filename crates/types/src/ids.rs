@@ -97,6 +97,9 @@ uuid_id!(
     /// A file. The id stays the same when the file gets a new version or another name.
     FileId, "file id");
 uuid_id!(
+    /// A lease, under which a mount holds its locks on files.
+    LeaseId, "lease id");
+uuid_id!(
     /// An upload, from its beginning to its commit.
     UploadId, "upload id");
 uuid_id!(

@@ -30,7 +30,7 @@ pub use doors::{Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
 pub use erasure::{ErasureCode, ErasureCodeError};
 pub use error::{DfsError, ErrorCode};
 pub use ids::{
-    BucketId, ChunkId, ChunkKey, ClusterId, CredentialId, FileId, Fingerprint, Incarnation, NodeId,
+    BucketId, ChunkId, ChunkKey, ClusterId, CredentialId, FileId, Fingerprint, Incarnation, LeaseId, NodeId,
     PrincipalId, RealmId, RequestId, SigningKeyId, TaskId, UploadId,
 };
 pub use path::{BucketName, DfsPath, Key};

@@ -208,6 +208,14 @@ pub const MAX_LIST_ROWS_EXAMINED: u32 = 10_000;
 pub const MAX_RENAMED_FILES: usize = 1024;
 /// Their old and new keys together, which all stand in one entry of the change feed.
 pub const MAX_RENAMED_KEY_BYTES: usize = 256 * KIB as usize;
+/// Larger folders that are being renamed in one bucket at once.
+pub const MAX_RUNNING_MOVES: usize = 16;
+/// After this cluster time without a renewal, a lease loses its locks to whoever wants one of them.
+pub const LEASE_MS: u64 = 60_000;
+pub const MAX_LEASES_OF_USER: u64 = 4096;
+pub const MAX_FILE_LOCKS_OF_USER: u64 = 16_384;
+/// Of the shared lock on one file.
+pub const MAX_LOCK_HOLDERS: usize = 1024;
 pub const MAX_CURSOR_BYTES: usize = 2 * MAX_KEY_BYTES + 64;
 
 // Background work proposed in one command.

@@ -2,7 +2,9 @@
 //! of stopped servers. It reads the whole state, so a server at work must not call it.
 
 mod feed;
+mod file_locks;
 mod folder_grants;
+mod folder_moves;
 mod identities;
 mod published;
 mod shared_bytes;
@@ -73,6 +75,8 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     let counters = query::counters(kv).map_err(|error| error.to_string())?;
     identities(kv, &counters)?;
     folder_grants::check(kv)?;
+    folder_moves::check(kv)?;
+    file_locks::check(kv)?;
     shared_bytes::check(kv)?;
     names(kv, &counters)?;
     published::published(kv)?;

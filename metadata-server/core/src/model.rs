@@ -247,6 +247,7 @@ impl Run {
             trace_parent: Bytes::new(),
             request_fingerprint: Bytes::new(),
             asked: None,
+            lease_id: Default::default(),
             facts: None,
             kind: Some(kind),
         };

@@ -334,7 +334,7 @@ pub async fn rename_file(
             // out.
             if_version: if_version.or(Some(info.version)),
             if_to_version: wanted.if_target_version,
-            edit: None,
+            ..Default::default()
         };
         match asked.call(request).await {
             Ok(renamed) => return Ok(tagged(renamed.version, File::from(renamed))),

@@ -191,11 +191,14 @@ async fn an_edit_keeps_what_the_name_has_and_a_new_file_gets_a_type() {
     // As rsync does it.
     admin.put_inline(put(".index.html.x1", &[])).await.unwrap();
     let (from, to) = ("/data/.index.html.x1".into(), "/data/index.html".into());
-    let rename = v1::RenameRequest { mutation: mutation(), from, to, edit, ..Default::default() };
+    let attributes = [("mtime".to_owned(), "7".to_owned())].into();
+    let rename = v1::RenameRequest { mutation: mutation(), from, to, edit, attributes, ..Default::default() };
+    let plain = v1::RenameRequest { mutation: mutation(), edit: None, ..rename.clone() };
+    assert_eq!(code(admin.rename(plain).await), ErrorCode::FailedPrecondition);
     for _ in ["first", "retry"] {
-        assert!(
-            admin.rename(rename.clone()).await.unwrap().into_inner().content_type.starts_with("text/html")
-        );
+        let renamed = admin.rename(rename.clone()).await.unwrap().into_inner();
+        assert!(renamed.content_type.starts_with("text/html"));
+        assert_eq!(renamed.user_metadata["mtime"], "7");
     }
     server.stop().await;
 }

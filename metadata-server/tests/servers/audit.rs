@@ -71,7 +71,7 @@ async fn who_what_from_where_and_under_which_id() {
     assert_eq!(repeated.secret_key, made.secret_key);
     let changes = read(&mut admin, "", v1::AuditFilter::default()).await;
     let logged = changes.into_iter().find(|entry| facts(entry).1 == "CreateS3Key").unwrap();
-    let copied = v1::Mutation { request_id: logged.record.unwrap().request_id, seen_position: 0 };
+    let copied = v1::Mutation { request_id: logged.record.unwrap().request_id, ..Default::default() };
     assert_eq!(code(user.create_s3_key(new_key(Some(copied))).await), ErrorCode::InvalidArgument);
 
     let denied = user.read_audit(v1::ReadAuditRequest::default()).await;

@@ -1,11 +1,11 @@
 //! Renaming a folder through the service: retries, the feed, and REST with the folder's links.
 
 use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
-use dfs_types::ErrorCode;
+use dfs_types::{DfsError, ErrorCode};
 use serde_json::json;
 
 use crate::rest_calls::with;
-use crate::support::{Client, TestServer, code, mutation};
+use crate::support::{Client, TestServer, code, eventually, mutation};
 
 async fn with_folder(server: &TestServer) -> Client {
     let mut admin = server.admin();
@@ -66,5 +66,48 @@ async fn rest_renames_a_folder_and_ends_its_links() {
     let moved = rename("/data/d", "/data/e").await;
     assert_eq!(moved.json, json!({"files": 2, "ended_links": 1, "links_incomplete": false}));
     assert_eq!(rename("/data/d", "/data/f").await.status, 404);
+    server.stop().await;
+}
+
+/// Apply cannot read tags, so the leader compares those of each file.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_leader_moves_a_folder_file_by_file_under_a_policy_on_tags() {
+    let server = TestServer::start().await;
+    let mut admin = with_folder(&server).await;
+    for (key, class) in [("d/1", "open"), ("d/sub/2", "open"), ("s/1", "open"), ("s/2", "secret")] {
+        let tags = [("class".to_owned(), class.to_owned())].into();
+        let put = v1::PutInlineRequest {
+            mutation: mutation(),
+            path: format!("/data/{key}"),
+            tags,
+            ..Default::default()
+        };
+        admin.put_inline(put).await.unwrap();
+    }
+    let policy = json!({"Version": "2012-10-17", "Statement": [{
+        "Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::data/*",
+        "Condition": {"StringEquals": {"s3:ExistingObjectTag/class": "secret"}},
+    }]});
+    let set = v1::SetBucketAccessRequest {
+        mutation: mutation(),
+        name: "data".into(),
+        setting: v1::AccessSetting::Policy.into(),
+        policy: policy.to_string(),
+        ..Default::default()
+    };
+    admin.set_bucket_access(set).await.unwrap();
+
+    for (from, to, files, error) in [("d", "e", 2, None), ("s", "t", 1, Some(ErrorCode::PermissionDenied))] {
+        let (from, to) = (format!("/data/{from}"), format!("/data/{to}"));
+        let begin = v1::MoveFolderRequest { mutation: mutation(), from, to, replace_empty: false };
+        let move_id = admin.move_folder(begin.clone()).await.unwrap().into_inner().move_id;
+        assert_eq!(admin.move_folder(begin).await.unwrap().into_inner().move_id, move_id, "a retry");
+        let ended = eventually("the end of the move", || async {
+            let ask = v1::GetFolderMoveRequest { bucket: "data".into(), move_id };
+            Some(server.admin().get_folder_move(ask).await.unwrap().into_inner()).filter(|state| state.ended)
+        })
+        .await;
+        assert_eq!((ended.files, ended.error.map(|error| DfsError::from(error).code)), (files, error));
+    }
     server.stop().await;
 }

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
 use prost::Message as _;
 
 use super::chain::End;
@@ -11,10 +12,13 @@ use crate::rows::changes::Changes;
 use crate::rows::{self, RowError};
 
 /// The record of a command, if somebody has changed something with it. What the cluster does by itself is not recorded: it
-/// follows from what was asked for. A refusal is recorded by the member that answers it.
+/// follows from what was asked for, as the pages of a folder's move do. Leases and advisory locks change no data. A refusal is recorded by
+/// the member that answers it.
 pub(crate) fn record(position: u64, command: &v1::Command, result: &v1::CommandResult) -> Option<Bytes> {
     let by_cluster = command.principal_id.iter().all(|byte| *byte == 0);
-    if by_cluster || result.replayed || result.error.is_some() {
+    let is_unrecorded =
+        matches!(command.kind, Some(Kind::AdvanceFolderMove(_) | Kind::SetLease(_) | Kind::LockFile(_)));
+    if by_cluster || is_unrecorded || result.replayed || result.error.is_some() {
         return None;
     }
     // Only a command that did not come through the service has no description.

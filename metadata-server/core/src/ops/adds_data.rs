@@ -92,6 +92,14 @@ pub(super) fn if_folder_versioned(proposal: &Proposal<'_>, c: &v1::RenamePrefix)
     if_versioned(proposal, &v1::RenameFile { bucket_id: c.bucket_id.clone(), ..Default::default() })
 }
 
+pub(super) fn if_move_versioned(proposal: &Proposal<'_>, c: &v1::MoveFolder) -> AddsData {
+    if_versioned(proposal, &v1::RenameFile { bucket_id: c.bucket_id.clone(), ..Default::default() })
+}
+
+pub(super) fn if_page_versioned(proposal: &Proposal<'_>, c: &v1::AdvanceFolderMove) -> AddsData {
+    if_versioned(proposal, &v1::RenameFile { bucket_id: c.bucket_id.clone(), ..Default::default() })
+}
+
 /// With versioning, S3 gives a delete marker also to a name that has no file.
 pub(super) fn if_only_a_marker(proposal: &Proposal<'_>, c: &v1::DeleteFile) -> AddsData {
     let bucket = BucketId::from_slice(&c.bucket_id)?;

@@ -190,3 +190,31 @@ fn below_level_11_an_edit_is_a_put() {
     case.world.ok(case.ann, edit(&case));
     assert!(current(&case, "a").sealed_tags.is_empty() && case.reads(EVERYONE, "a").is_err());
 }
+
+/// `rsync -a` left its temporary name a version with the whole content.
+#[test]
+fn a_temporary_file_keeps_no_version_if_one_open_has_made_it() {
+    let Case { mut world, ann, photos, .. } = Case::at_level(RELEASE_0_11);
+    let on = v1::SetBucket { name: "photos".into(), versioning: Versioning::On.into(), ..Default::default() };
+    world.ok(ann, Kind::SetBucket(on));
+    let (own, other) = (fresh(), fresh());
+    let cases = [
+        ([(&own, ""), (&own, "new")], &own, false),
+        ([(&own, ""), (&own, "new")], &other, true),
+        ([(&other, ""), (&own, "new")], &own, true),
+        ([(&own, "synced"), (&own, "new")], &own, true),
+    ];
+    for (index, (writes, renamer, is_kept)) in cases.into_iter().enumerate() {
+        let temporary = format!(".a.{index}");
+        for (writer, content) in writes {
+            let edit = v1::EditFacts { writer_id: writer.clone(), ..edit_of(&world, &photos, &temporary) };
+            world.ok(ann, marked(put_inline(&photos, &temporary, content.as_bytes()), edit));
+        }
+        let edit = v1::EditFacts { writer_id: renamer.clone(), ..edit_of(&world, &photos, "a") };
+        let before = world.counters().versions;
+        world.ok(ann, marked(rename(&photos, &temporary, "a"), edit));
+        assert_eq!(world.head(&photos, &temporary).is_some(), is_kept, "case {index}");
+        assert_eq!(world.counters().versions, if is_kept { before + 2 } else { before - 1 }, "case {index}");
+        assert_eq!(world.head(&photos, "a").unwrap().size, 3);
+    }
+}

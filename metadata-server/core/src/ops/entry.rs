@@ -12,7 +12,8 @@ use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
-    features, feed, housekeeping, inconsistencies, opened_versions, requests, usage, wrapped_keys,
+    features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases, opened_versions,
+    requests, usage, wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -182,7 +183,13 @@ fn attempt(
     features::permit(tx, kind)?;
     wrapped_keys::permit(tx, kind)?;
     opened_versions::permit(tx, kind)?;
-    let applied = super::apply_kind(&mut ctx, kind).and_then(|result| {
+    folder_moves::permit(tx, kind)?;
+    let applied = leases::fence(&ctx, &command.lease_id).and_then(|()| super::apply_kind(&mut ctx, kind));
+    if applied.is_ok() {
+        folder_moves::fence(&ctx, kind)?;
+    }
+    let applied = applied.and_then(|result| {
+        file_locks::end_deleted(&mut ctx, tx)?;
         usage::settle(&mut ctx)?;
         feed::record(&mut ctx, tx, kind, &result)?;
         Ok(result)

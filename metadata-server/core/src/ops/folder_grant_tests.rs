@@ -12,7 +12,7 @@ use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
 use crate::testing::*;
 use crate::{query, rows};
 
-fn grant(bucket: &[u8], prefix: &str, subject: PrincipalId, actions: Actions) -> Kind {
+pub(super) fn grant(bucket: &[u8], prefix: &str, subject: PrincipalId, actions: Actions) -> Kind {
     Kind::SetFolderGrant(v1::SetFolderGrant {
         bucket_id: bucket.to_vec().into(),
         prefix: prefix.into(),
@@ -36,7 +36,7 @@ fn shared(actions: Actions) -> Case {
     case
 }
 
-fn held(case: &Case, who: PrincipalId) -> Vec<String> {
+pub(super) fn held(case: &Case, who: PrincipalId) -> Vec<String> {
     let (page, _) = query::shared_folders(&case.world.kv, &case.viewer(who), "").unwrap();
     page.into_iter().map(|folder| folder.path).collect()
 }

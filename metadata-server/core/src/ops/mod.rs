@@ -6,6 +6,7 @@ mod add_locations;
 mod add_published;
 mod add_stripes;
 mod adds_data;
+mod advance_folder_move;
 mod advance_notifications;
 mod allow_node;
 mod append_page;
@@ -30,6 +31,7 @@ mod doubt_tests;
 mod drop_bucket;
 mod drop_forms;
 mod drop_join_token;
+mod drop_lease;
 mod drop_node;
 mod end_folder_link;
 mod end_recovery;
@@ -48,6 +50,8 @@ mod identity_tests;
 #[cfg(test)]
 mod import_tests;
 mod link_identity;
+mod lock_file;
+mod move_folder;
 mod open_import;
 mod pause_rebalancing;
 mod pause_worker;
@@ -98,6 +102,7 @@ mod set_bucket_tags;
 mod set_cors;
 mod set_file_access;
 mod set_folder_grant;
+mod set_lease;
 mod set_lifecycle;
 mod set_lock;
 mod set_maintenance;
@@ -111,6 +116,7 @@ mod set_quota;
 mod set_tags;
 mod settle_chunks;
 mod spend_join_token;
+mod stop_folder_move;
 mod strike_locations;
 mod tick;
 mod trim_feed;
@@ -142,9 +148,13 @@ mod exposure_tests;
 #[cfg(test)]
 mod feed_tests;
 #[cfg(test)]
+mod file_lock_tests;
+#[cfg(test)]
 mod folder_grant_tests;
 #[cfg(test)]
 mod folder_link_tests;
+#[cfg(test)]
+mod folder_move_tests;
 #[cfg(test)]
 mod invitation_tests;
 #[cfg(test)]
@@ -348,6 +358,12 @@ operations! {
     SetMaintenance => set_maintenance: never,
   }
   level 11 {
+    AdvanceFolderMove => advance_folder_move: if_page_versioned,
+    DropLease => drop_lease: never,
+    LockFile => lock_file: never,
+    MoveFolder => move_folder: if_move_versioned,
+    SetLease => set_lease: never,
+    StopFolderMove => stop_folder_move: never,
     RaiseCopies => raise_copies: never,
     SetAttributes => set_attributes: if_longer_root,
   }
@@ -361,6 +377,9 @@ pub(crate) fn check(command: &v1::Command) -> Check {
     }
     if !command.credential_id.is_empty() {
         forms::id(&command.credential_id, "credential id")?;
+    }
+    if !command.lease_id.is_empty() {
+        forms::id(&command.lease_id, "lease id")?;
     }
     let length = command.encoded_len();
     if length > MAX_COMMAND_BYTES {

@@ -35,7 +35,8 @@ use crate::rules::versions::{
     policy_for,
 };
 use crate::rules::{
-    access_lists, buckets, edits, manifests, opened_versions, published, tags, version_times, versioning,
+    access_lists, buckets, edits, file_locks, manifests, opened_versions, published, tags, temporary_files,
+    version_times, versioning,
 };
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
@@ -51,13 +52,16 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
     rename(ctx, c, None)
 }
 
-/// `index`: of the file among those that the command renames, if that is a folder.
-pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) -> OpResult {
+/// The bucket and the head of the file, if the caller may rename it.
+pub(super) fn authorized(
+    ctx: &Ctx<'_>,
+    c: &v1::RenameFile,
+) -> Result<(BucketId, v1::BucketRow, v1::HeadRow), Fault> {
     let (bucket_id, bucket) = buckets::for_key(ctx, &c.bucket_id, &c.to, S3Action::PutObject)?;
     // The old name goes.
     let may_go = buckets::may(ctx, Wanted::file(&bucket, &c.from), S3Action::DeleteObject)?;
     let from = versions::head(ctx, bucket_id, &c.from)?.filter(|head| !head.deleted && may_go);
-    let Some(mut head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
+    let Some(head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
     if bucket.has_access_row {
         // Under another name others may read the file, and the caller could be one of them.
         let row = ctx.must_get::<Versions>(&(file_of(&head)?, Newest(head.version)))?;
@@ -75,6 +79,15 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
             ErrorCode::PermissionDenied,
             "you may not read this file, so you may not move it to where you could",
         );
+    }
+    Ok((bucket_id, bucket, head))
+}
+
+/// `index`: of the file among those that the command renames, if that is a folder.
+pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) -> OpResult {
+    let (bucket_id, bucket, mut head) = authorized(ctx, c)?;
+    if c.from != c.to {
+        file_locks::rename(ctx, bucket_id, &c.from, &c.to)?;
     }
     check_version(Some(&head), c.if_version)?;
     let target = versions::head(ctx, bucket_id, &c.to)?;
@@ -205,11 +218,10 @@ fn write_over(
         ctx.put::<Versions>(&key, &installed);
     }
     published::move_version(ctx, (from, head.version), (file_id, position), &c.to)?;
-    if is_kept || versioning::has_versions(bucket) {
-        versioning::delete(ctx, bucket_id, bucket, &c.from, Some(head))?;
-    } else {
-        mark(ctx, bucket_id, &c.from, head);
-        drop_version(ctx, from, head.version)?;
+    if is_kept
+        || !temporary_files::drop_renamed(ctx, from, head.version, edits::given(ctx, c.edit.as_deref())?)?
+    {
+        leave_name(ctx, (bucket_id, bucket), &c.from, head, is_kept)?;
     }
     Ok(v1::CommandResult {
         file_id: file_id.to_vec().into(),
@@ -217,6 +229,22 @@ fn write_over(
         own_id: versioning::gives_ids(bucket),
         ..Default::default()
     })
+}
+
+fn leave_name(
+    ctx: &mut Ctx<'_>,
+    (bucket_id, bucket): (BucketId, &v1::BucketRow),
+    key: &str,
+    head: &v1::HeadRow,
+    is_kept: bool,
+) -> Result<(), Fault> {
+    if is_kept || versioning::has_versions(bucket) {
+        versioning::delete(ctx, bucket_id, bucket, key, Some(head))?;
+    } else {
+        mark(ctx, bucket_id, key, head);
+        drop_version(ctx, file_of(head)?, head.version)?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -1,24 +1,23 @@
 //! RenamePrefix: renames all files of a folder in one command, each as `rename_file.rs` does. If one cannot move, none does.
 //!
-//! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
+//! The bounds limit the pause of apply and the size of the feed's entry. A folder that exceeds them moves in pages (`move_folder.rs`).
 //! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along.
 
 use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_RENAMED_FILES, MAX_RENAMED_KEY_BYTES};
-use dfs_types::{Action, Actions, BucketId, DfsError, ErrorCode};
+use dfs_types::{BucketId, DfsError, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::rename_file::{self, compares_tags};
-use crate::authz::{AccessRequest, S3Action, Target, folders};
+use crate::authz::{AccessRequest, S3Action, Target};
 use crate::rights::Operation;
-use crate::rows::folder_grants::FolderGrants;
 use crate::rows::heads::Heads;
 use crate::rows::published::PublicationsByKey;
-use crate::rows::{self, Pair, Tail};
+use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets, folder_grants};
+use crate::rules::{access_lists, buckets, folder_grants, moved_grants};
 
 const HEADS_PER_SCAN: usize = 256;
 
@@ -48,15 +47,105 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
         return refuse(ErrorCode::NotFound, format!("there is no file in {:?}", c.from));
     }
     let targets = live_heads(ctx, bucket_id, &c.to, 2, &mut examined)?;
+    refuse_existing(c, &targets)?;
+    // Before the other refusals, and with another code: after those, clients move the files one by one without a question.
+    let entered = Entered {
+        sources: &sources,
+        has_more: sources.len() > MAX_RENAMED_FILES,
+        has_marker: !targets.is_empty(),
+    };
+    refuse_left_grants(ctx, c, bucket_id, &bucket, &entered, &mut examined)?;
+    if sources.len() > MAX_RENAMED_FILES {
+        return too_large(format!("the folder has more than {MAX_RENAMED_FILES} files"));
+    }
+    let renames: Vec<_> = sources.into_iter().map(|(from, _)| rename_of(c, from)).collect();
+    if renames.iter().map(|one| one.from.len() + one.to.len()).sum::<usize>() > MAX_RENAMED_KEY_BYTES {
+        return too_large(format!("the old and new keys have more than {MAX_RENAMED_KEY_BYTES} bytes"));
+    }
+    let grants = folder_grants::below(ctx.kv(), bucket_id, &c.from)?;
+    let mut why = None;
+    for grant in &grants {
+        if why.is_none() {
+            why = moved_grants::obstacle(ctx, &bucket, grant, &new_name(c, &grant.0.2.0))?;
+        }
+    }
+    if why.is_none() {
+        why = obstacle(ctx, c, bucket_id, &bucket)?;
+    }
+    if let Some(why) = why {
+        return refuse(
+            ErrorCode::FailedPrecondition,
+            format!("{why}, so the folder cannot move in one step"),
+        );
+    }
+
+    rename_all(ctx, &renames)?;
+    // Only now, because the caller may have needed them for the files.
+    for grant in grants {
+        let ((_, _, Tail(folder)), _) = &grant;
+        let prefix = new_name(c, folder);
+        folder_grants::rename(ctx, grant, prefix)?;
+    }
+    Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
+}
+
+pub(super) fn rename_of(c: &v1::RenamePrefix, from: String) -> v1::RenameFile {
+    v1::RenameFile { bucket_id: c.bucket_id.clone(), to: new_name(c, &from), from, ..Default::default() }
+}
+
+pub(super) fn rename_all(ctx: &mut Ctx<'_>, renames: &[v1::RenameFile]) -> Result<(), Fault> {
+    for (one, index) in renames.iter().zip(0_u16..) {
+        let renamed = forms::key(&one.to).map_err(Fault::from);
+        renamed
+            .and_then(|()| rename_file::rename(ctx, one, Some(index)))
+            .map_err(|fault| of_file(fault, &one.from))?;
+    }
+    Ok(())
+}
+
+/// Names the file of a folder that cannot be renamed.
+pub(super) fn of_file(fault: Fault, key: &str) -> Fault {
+    match fault {
+        // The file is there, so it is hidden from the caller.
+        Fault::Refused(error) if error.code.is_not_found() => {
+            DfsError::new(ErrorCode::PermissionDenied, format!("you may not rename {key:?}")).into()
+        }
+        Fault::Refused(error) => Fault::Refused(error.context(format_args!("{key:?}"))),
+        fatal => fatal,
+    }
+}
+
+/// `targets` are files under the new name.
+pub(super) fn refuse_existing(c: &v1::RenamePrefix, targets: &[(String, v1::HeadRow)]) -> Result<(), Fault> {
     if targets.iter().any(|(key, head)| !(c.replace_empty && *key == c.to && head.size == 0)) {
         return refuse(ErrorCode::AlreadyExists, format!("the folder {:?} exists already", c.to));
     }
-    // Before the other refusals, and with another code: after those, clients move the files one by one without a question.
-    for folder in shared_targets(ctx, c, bucket_id, &bucket, &sources)? {
+    Ok(())
+}
+
+/// What enters the new name.
+pub(super) struct Entered<'a> {
+    pub sources: &'a [(String, v1::HeadRow)],
+    /// Further files may follow these.
+    pub has_more: bool,
+    /// The new name is an empty folder.
+    pub has_marker: bool,
+}
+
+/// Refuses to bring files under grants that may be left from a deleted folder.
+pub(super) fn refuse_left_grants(
+    ctx: &Ctx<'_>,
+    c: &v1::RenamePrefix,
+    bucket_id: BucketId,
+    bucket: &v1::BucketRow,
+    entered: &Entered<'_>,
+    examined: &mut usize,
+) -> Result<(), Fault> {
+    for folder in shared_targets(ctx, c, bucket_id, bucket, entered)? {
         let exists = if folder.starts_with(&c.to) {
-            folder == c.to && !targets.is_empty()
+            folder == c.to && entered.has_marker
         } else {
-            !live_heads(ctx, bucket_id, &folder, 1, &mut examined)?.is_empty()
+            !live_heads(ctx, bucket_id, &folder, 1, examined)?.is_empty()
         };
         if !exists {
             let message = format!(
@@ -66,46 +155,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
             return refuse(ErrorCode::PermissionDenied, message);
         }
     }
-    if sources.len() > MAX_RENAMED_FILES {
-        return too_large(format!("the folder has more than {MAX_RENAMED_FILES} files"));
-    }
-    let rename = |(from, _): (String, v1::HeadRow)| v1::RenameFile {
-        bucket_id: c.bucket_id.clone(),
-        to: new_name(c, &from),
-        from,
-        ..Default::default()
-    };
-    let renames: Vec<_> = sources.into_iter().map(rename).collect();
-    if renames.iter().map(|one| one.from.len() + one.to.len()).sum::<usize>() > MAX_RENAMED_KEY_BYTES {
-        return too_large(format!("the old and new keys have more than {MAX_RENAMED_KEY_BYTES} bytes"));
-    }
-    let grants = folder_grants::below(ctx.kv(), bucket_id, &c.from)?;
-    if let Some(why) = obstacle(ctx, c, bucket_id, &bucket, &grants)? {
-        return refuse(
-            ErrorCode::FailedPrecondition,
-            format!("{why}, so the folder cannot move in one step"),
-        );
-    }
-
-    for (one, index) in renames.iter().zip(0_u16..) {
-        let renamed = forms::key(&one.to).map_err(Fault::from);
-        renamed.and_then(|()| rename_file::rename(ctx, one, Some(index))).map_err(|fault| match fault {
-            // The file is there, so it is hidden from the caller.
-            Fault::Refused(error) if error.code.is_not_found() => Fault::Refused(DfsError::new(
-                ErrorCode::PermissionDenied,
-                format!("you may not rename {:?}", one.from),
-            )),
-            Fault::Refused(error) => Fault::Refused(error.context(format_args!("{:?}", one.from))),
-            fatal => fatal,
-        })?;
-    }
-    // Only now, because the caller may have needed them for the files.
-    for grant in grants {
-        let ((_, _, Tail(folder)), _) = &grant;
-        let prefix = new_name(c, folder);
-        folder_grants::rename(ctx, grant, prefix)?;
-    }
-    Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
+    Ok(())
 }
 
 fn new_name(c: &v1::RenamePrefix, key: &str) -> String {
@@ -152,13 +202,12 @@ fn shared_targets(
     c: &v1::RenamePrefix,
     bucket_id: BucketId,
     bucket: &v1::BucketRow,
-    sources: &[(String, v1::HeadRow)],
+    Entered { sources, has_more, .. }: &Entered<'_>,
 ) -> Result<BTreeSet<String>, Fault> {
     let has_files = |subfolder: &str| {
         let old = format!("{}{subfolder}", c.from);
         let first = sources.get(sources.partition_point(|(key, _)| *key < old));
-        // The sources of a folder that is too large are not all known.
-        first.map_or(sources.len() > MAX_RENAMED_FILES, |(key, _)| key.starts_with(&old))
+        first.map_or(*has_more, |(key, _)| key.starts_with(&old))
     };
     let mut folders = BTreeSet::new();
     for ((_, subject, Tail(folder)), _) in folder_grants::below(ctx.kv(), bucket_id, "")? {
@@ -177,31 +226,12 @@ fn shared_targets(
 }
 
 /// Why these files cannot share a command.
-fn obstacle(
+pub(super) fn obstacle(
     ctx: &Ctx<'_>,
     c: &v1::RenamePrefix,
     bucket_id: BucketId,
     bucket: &v1::BucketRow,
-    grants: &[Pair<FolderGrants>],
 ) -> Result<Option<&'static str>, Fault> {
-    for ((_, _, Tail(old)), row) in grants {
-        // A grant that leaves a name ends there.
-        if !folders::may_set(|request| ctx.authorize(request), bucket, old, 0)?.is_allowed() {
-            return Ok(Some("you may not move the grants of the folder"));
-        }
-        let (new, actions) = (new_name(c, old), Actions::known(row.actions));
-        if forms::folder(&new).is_err() {
-            return Ok(Some("the new name of a shared folder in it would be too long"));
-        }
-        if !may_carry(ctx, Target::file(bucket, &new), actions)? {
-            return Ok(Some(
-                "a grant of the folder would give more under the new name than you may do there",
-            ));
-        }
-        if actions.sees_versions() && has_trash(ctx, bucket_id, &new)? {
-            return Ok(Some("a grant to edit would show the files that were deleted under the new name"));
-        }
-    }
     // The queue of versions to publish has one row for each position.
     if bucket.publish != 0 {
         return Ok(Some("the bucket publishes its files"));
@@ -215,22 +245,6 @@ fn obstacle(
     // Only the leader can open tags, and a command carries its verdict on one file.
     let policy = access_lists::rules(ctx, bucket)?.policy;
     Ok(policy.as_ref().is_some_and(compares_tags).then_some("the bucket's policy has a condition on tags"))
-}
-
-/// Whether the caller may bring a grant to this folder. Otherwise a holder could gain rights by taking it there.
-fn may_carry(ctx: &Ctx<'_>, folder: Target<'_>, actions: Actions) -> Result<bool, Fault> {
-    for action in [Action::Read, Action::Write, Action::Delete] {
-        if actions.has(action) && !ctx.authorize(AccessRequest::Target(folder, action.into()))?.is_allowed() {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-/// Whether deleted files are kept in a folder that has no live ones, except perhaps its own empty marker.
-fn has_trash(ctx: &Ctx<'_>, bucket: BucketId, folder: &str) -> Result<bool, Fault> {
-    let heads = rows::scan::<Heads>(ctx.kv(), &(bucket, Tail(folder.to_owned())), None, 2)?;
-    Ok(heads.iter().any(|((_, Tail(key)), _)| key != folder))
 }
 
 fn too_large<T>(why: String) -> Result<T, Fault> {

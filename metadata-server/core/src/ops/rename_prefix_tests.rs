@@ -21,12 +21,12 @@ use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
 use crate::rules::usage::Account;
 use crate::testing::*;
 
-fn rename_prefix(bucket: &[u8], from: &str, to: &str) -> Kind {
+pub(super) fn rename_prefix(bucket: &[u8], from: &str, to: &str) -> Kind {
     let (bucket_id, from, to) = (bucket.to_vec().into(), from.into(), to.into());
     Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, replace_empty: true })
 }
 
-fn command(who: PrincipalId, kind: Kind) -> v1::Command {
+pub(super) fn command(who: PrincipalId, kind: Kind) -> v1::Command {
     v1::Command { principal_id: who.to_vec().into(), kind: Some(kind), ..Default::default() }
 }
 
@@ -40,12 +40,17 @@ fn with_files(keys: &[&str]) -> Case {
     case
 }
 
-fn live(world: &World, bucket: &[u8]) -> Vec<String> {
+pub(super) fn live(world: &World, bucket: &[u8]) -> Vec<String> {
     let heads = rows::scan::<Heads>(&world.kv, &BucketId::from_slice(bucket).unwrap(), None, 2000).unwrap();
     heads.into_iter().filter(|(_, head)| !head.deleted).map(|((_, Tail(key)), _)| key).collect()
 }
 
-fn deny(who: PrincipalId, action: &str, resource: &str, conditions: Vec<v1::PolicyCondition>) -> Kind {
+pub(super) fn deny(
+    who: PrincipalId,
+    action: &str,
+    resource: &str,
+    conditions: Vec<v1::PolicyCondition>,
+) -> Kind {
     let statement = v1::PolicyStatement {
         denies: true,
         principals: vec![who.to_vec().into()],

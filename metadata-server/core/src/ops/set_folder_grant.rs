@@ -11,7 +11,7 @@ use crate::rows::buckets::Buckets;
 use crate::rows::folder_grants::{FolderGrants, FolderGrantsBySubject};
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{folder_grants, principals};
+use crate::rules::{folder_grants, moved_grants, principals};
 
 const LEVELS: [Actions; 4] = [Actions::NONE, Actions::READ, Actions::WRITE, Actions::EDIT];
 
@@ -43,6 +43,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetFolderGrant) -> OpResult {
     if c.actions == 0 {
         if exists {
             folder_grants::delete(ctx, &key);
+            moved_grants::revoke_carried(ctx, &key)?;
         }
         return Ok(v1::CommandResult { count: u64::from(exists), ..Default::default() });
     }

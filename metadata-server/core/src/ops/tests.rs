@@ -20,6 +20,7 @@ fn request(principal: PrincipalId, id: &bytes::Bytes, seen_position: u64, kind: 
         trace_parent: bytes::Bytes::new(),
         request_fingerprint: bytes::Bytes::new(),
         asked: None,
+        lease_id: Default::default(),
         facts: None,
         kind: Some(kind),
     }

@@ -19,9 +19,11 @@ mod default_copies;
 mod enrollment;
 mod feed;
 mod feed_retention;
+mod file_locks;
 mod files;
 mod find;
 mod folder_grants;
+mod folder_moves;
 mod grantees;
 mod inconsistencies;
 mod lifecycle;
@@ -99,10 +101,12 @@ pub use feed::{FeedPage, notification_cursors, notifications, oldest_cursor};
 #[cfg(test)]
 pub(crate) use feed_retention::FEED_RETENTION_MS;
 pub use feed_retention::{FeedRetention, MAX_FEED_BYTES};
+pub use file_locks::{lease_to_drop, lock_conflict};
 pub(crate) use files::file_view;
 pub use files::{FileFacts, FileView, history, version_id};
 pub use find::{FindCursor, FindPage};
 pub use folder_grants::{FolderGrant, SharedFolder, folder_grants_below, shared_folders};
+pub use folder_moves::folder_move;
 pub use grantees::grantees;
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
 pub use lifecycle::{
@@ -167,6 +171,7 @@ pub mod system {
     pub use super::default_copies::unwritable_buckets;
     pub use super::feed::{feed, notifications_row, renamed_files};
     pub use super::files::{head, version, versions_page};
+    pub use super::folder_moves::{next_move, next_to_move};
     pub use super::list::list;
     pub use super::uploads::{multiparts_page, part, upload};
     pub use crate::rules::opened_versions::opened_version;

@@ -2,8 +2,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use dfs_types::{
-    BucketId, ChunkId, ChunkKey, CredentialId, DfsError, ErrorCode, FileId, Incarnation, PrincipalId,
-    RealmId, RequestId, SigningKeyId, UploadId,
+    BucketId, ChunkId, ChunkKey, CredentialId, DfsError, ErrorCode, FileId, Incarnation, LeaseId,
+    PrincipalId, RealmId, RequestId, SigningKeyId, UploadId,
 };
 use prost::Message;
 
@@ -137,6 +137,7 @@ ids!(
     CredentialId,
     FileId,
     Incarnation,
+    LeaseId,
     PrincipalId,
     RealmId,
     RequestId,

@@ -22,8 +22,10 @@ pub mod dropping;
 pub mod enrollment;
 pub mod expiry;
 pub mod feed;
+pub mod file_locks;
 pub mod files;
 pub mod folder_grants;
+pub mod folder_moves;
 pub mod heads;
 pub mod incarnations;
 pub mod inconsistencies;
@@ -157,6 +159,12 @@ kinds! {
     FeedEntry = 0xd1,
     Notifications = 0xd2,
     CredentialByIdentity = 0xd8,
+    Lease = 0xe0,
+    FileLock = 0xe1,
+    LockedKey = 0xe2,
+    LockUsage = 0xe3,
+    FolderMove = 0xe4,
+    RunningMoves = 0xe5,
 }
 
 impl Kind {

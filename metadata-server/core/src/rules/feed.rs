@@ -125,6 +125,16 @@ fn written_heads(writes: &WriteSet) -> impl Iterator<Item = (&[u8], Option<&Byte
         .map(|((_, key), value)| (&key[..], value.as_ref()))
 }
 
+/// The names whose heads a command has written, and whether each has a live file now.
+pub(crate) fn changed_names(
+    writes: &WriteSet,
+) -> impl Iterator<Item = Result<((BucketId, Tail), bool), RowError>> {
+    written_heads(writes).map(|(key, value)| match value {
+        Some(value) => rows::decode::<Heads>(key, value).map(|(name, head)| (name, !head.deleted)),
+        None => Ok((rows::decode_key::<Heads>(key)?, false)),
+    })
+}
+
 fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, RowError> {
     let mut changed = ChangesByBucket::new();
     for (key, value) in written_heads(ctx.writes()) {
@@ -178,7 +188,7 @@ fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {
         }
         Kind::PutInline(_) | Kind::BeginDeferred(_) => FileChangeCause::Write,
         Kind::CopyFile(_) => FileChangeCause::Copy,
-        Kind::RenameFile(_) | Kind::RenamePrefix(_) => FileChangeCause::Rename,
+        Kind::RenameFile(_) | Kind::RenamePrefix(_) | Kind::AdvanceFolderMove(_) => FileChangeCause::Rename,
         Kind::DeleteFile(_) => FileChangeCause::Delete,
         Kind::ExpireObjects(_) => FileChangeCause::Lifecycle,
         Kind::SetTags(tags) if tags.sealed_tags.is_empty() => FileChangeCause::Untag,

@@ -455,6 +455,21 @@ fn expect(
     Ok(())
 }
 
+/// Refuses work in several commands that would store so much more in the end. Each of them is checked too.
+pub(crate) fn expect_stored(ctx: &mut Ctx<'_>, bucket: BucketId, more: v1::Amount) -> Result<(), Fault> {
+    if !quotas_hold(ctx)? {
+        return Ok(());
+    }
+    let level = level(ctx)?;
+    for account in accounts_of(ctx, bucket)?.into_iter().flatten() {
+        let row = change(ctx, account)?.now;
+        let mut then = row;
+        Part::Stored.add(&mut then, more);
+        check(ctx, account, Part::Stored, &row, level, &Part::Stored.of(&then))?;
+    }
+    Ok(())
+}
+
 /// The bucket belongs to another user now.
 pub(crate) fn change_owner(
     ctx: &mut Ctx<'_>,

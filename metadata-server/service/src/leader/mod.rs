@@ -6,8 +6,10 @@
 //! again. So a leader that was replaced without noticing it does no harm.
 
 mod feed_retention;
+pub(crate) mod folder_moves;
 mod health;
 pub mod housekeeping;
+mod leases;
 pub mod lifecycle;
 mod notifications;
 mod rebuild;
@@ -128,6 +130,9 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     replicas.start_worker(workers, "lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
     replicas.start_worker(workers, "feeds", feed_retention::FeedTrimmer::new(operations.clone(), timing));
     replicas.start_worker(workers, "notifications", notifications::Notifier::new(operations.clone()));
+    let mover = folder_moves::FolderMover::new(operations.clone(), timing);
+    replicas.start_worker(workers, folder_moves::WORKER, mover);
+    replicas.start_worker(workers, "leases", leases::LeaseCollector::new(operations.clone(), timing));
     macro_rules! chore {
         ($name:literal, $function:path) => {
             replicas.start_worker(

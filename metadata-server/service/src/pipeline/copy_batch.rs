@@ -23,11 +23,12 @@ impl Session {
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
         }
         let call = self.batch_call.as_deref().expect("invariant: `admit` keeps the call of a batch");
-        let v1::Mutation { request_id, seen_position } = batch.mutation.unwrap_or_default();
-        let id = RequestId::from_slice(&request_id)?;
+        let of_batch = batch.mutation.unwrap_or_default();
+        let id = RequestId::from_slice(&of_batch.request_id)?;
         let batch_permit = Mutex::new(());
         let copies = batch.copies.into_iter().zip(0..).map(|(copy, index)| {
-            let mutation = v1::Mutation { request_id: id_of_copy(id, index).to_vec().into(), seen_position };
+            let mutation =
+                v1::Mutation { request_id: id_of_copy(id, index).to_vec().into(), ..of_batch.clone() };
             self.operations.batched_copy(call, copy.into_request(mutation), &batch_permit)
         });
         let results = join_all(copies).await;

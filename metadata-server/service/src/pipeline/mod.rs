@@ -146,6 +146,7 @@ impl Operations {
         dfs_proto::v1::Mutation {
             request_id: RequestId::generate(&*self.parts.clock, &*self.parts.entropy).to_vec().into(),
             seen_position: self.position().0,
+            ..Default::default()
         }
     }
 

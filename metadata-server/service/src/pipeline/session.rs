@@ -7,8 +7,8 @@ use chunk_format::keys::{Kek, VersionBinding};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{
-    BucketId, BucketName, DfsError, DfsPath, ErrorCode, FileId, NodeId, PrincipalId, RequestId, Secret,
-    UploadId,
+    BucketId, BucketName, CredentialId, DfsError, DfsPath, ErrorCode, FileId, NodeId, PrincipalId, RequestId,
+    Secret, UploadId,
 };
 use metadata_core::apply::adds_data;
 use metadata_core::authz::{
@@ -122,6 +122,19 @@ impl Session {
         }
     }
 
+    /// For work that a user has ordered earlier, with the rights that its credential has now.
+    pub(crate) fn for_user(
+        self,
+        principal: &[u8],
+        credential: &[u8],
+        facts: v1::RequestFacts,
+    ) -> Result<Self, DfsError> {
+        let (principal, credential) =
+            (PrincipalId::from_slice(principal)?, CredentialId::from_slice(credential)?);
+        let viewer = Viewer::load(&self.local()?, principal, credential)?;
+        Ok(self.as_viewer(viewer.with_facts(facts).with_tags(Arc::clone(&self.compared))))
+    }
+
     pub(crate) fn is_of_cluster(&self) -> bool {
         matches!(self.who, Admitted::Cluster)
     }
@@ -199,8 +212,12 @@ impl Session {
 
     /// The caller's command, unless this leader refuses it by itself.
     pub fn command(&self, mutation: &Option<v1::Mutation>, kind: Kind) -> Result<v1::Command, DfsError> {
-        let (request_id, seen) = match mutation {
-            Some(mutation) => (RequestId::from_slice(&mutation.request_id)?, mutation.seen_position),
+        let (request_id, seen, lease_id) = match mutation {
+            Some(mutation) => (
+                RequestId::from_slice(&mutation.request_id)?,
+                mutation.seen_position,
+                mutation.lease_id.clone(),
+            ),
             None => {
                 return Err(DfsError::new(
                     ErrorCode::InvalidArgument,
@@ -213,6 +230,10 @@ impl Session {
             // Otherwise older members would write the file, and forget who may read it.
             bucket_access::check_level(&self.local()?)?;
         }
+        if !lease_id.is_empty() {
+            // Otherwise older members would run the command without the fence.
+            self.must_have_locks()?;
+        }
         let first_key = viewer.credential().0 == viewer.id().0;
         let command = v1::Command {
             principal_id: viewer.row().principal_id.clone(),
@@ -220,6 +241,7 @@ impl Session {
             request_id: request_id.to_vec().into(),
             request_fingerprint: self.fingerprint.clone(),
             seen_position: seen,
+            lease_id,
             unix_ms: self.operations.unix_millis(),
             trace_parent: trace_parent(),
             asked: Some(self.asked(request_id.as_bytes())),
@@ -442,6 +464,7 @@ pub async fn propose_as_cluster(
         request_id: bytes::Bytes::new(),
         request_fingerprint: bytes::Bytes::new(),
         seen_position: 0,
+        lease_id: bytes::Bytes::new(),
         unix_ms,
         trace_parent: trace_parent(),
         asked: None,

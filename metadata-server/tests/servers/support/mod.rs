@@ -35,7 +35,7 @@ fn tls(authority: &Authority, role: Role, id: &str) -> Tls {
 pub fn mutation() -> Option<v1::Mutation> {
     let mut id = [0u8; 16];
     getrandom::fill(&mut id).unwrap();
-    Some(v1::Mutation { request_id: id.to_vec().into(), seen_position: 0 })
+    Some(v1::Mutation { request_id: id.to_vec().into(), ..Default::default() })
 }
 
 /// The error behind a refused call.

@@ -1,5 +1,7 @@
 //! SetAttributes: mode, owner and mtime are entries of the sealed root, so the leader opens it, changes them and seals it again.
 
+use std::collections::HashMap;
+
 use chunk_format::root::{Root, open_root, seal_root};
 use dfs_proto::attributes::{
     DIRECTORY, GID, MODE, MTIME, REGULAR_FILE, UID, is_symlink, parse_mode, parse_time,
@@ -24,8 +26,7 @@ impl Session {
         request: v1::SetAttributesRequest,
     ) -> Result<v1::SetAttributesResponse, DfsError> {
         let path: DfsPath = request.path.parse()?;
-        let is_folder = path.key.as_str().ends_with('/');
-        request.attributes.iter().try_for_each(|(name, value)| check(name, value, is_folder))?;
+        check_all(&request.attributes, &path)?;
         let (_, view) = self.file_to_write(&path, S3Action::PutObject).await?;
         require_level(&view, RELEASE_0_11).map_err(|error| error.context("changing attributes in place"))?;
         if request.attributes.is_empty() {
@@ -52,17 +53,7 @@ impl Session {
         let (found, view) = self
             .look_to_write(|view| query::find_by_path(view, viewer, path, None, S3Action::PutObject))
             .await?;
-        let root = self.reseal(&view, &found, |root| {
-            let was_link = root.user_metadata.get(MODE).is_some_and(|mode| is_symlink(mode));
-            if request.attributes.get(MODE).is_some_and(|mode| is_symlink(mode) != was_link) {
-                let message = "the type of a file cannot change in place: write the file again";
-                return Err(
-                    DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("needs_new_version")
-                );
-            }
-            root.user_metadata.extend(request.attributes);
-            check_metadata_bytes(&root.user_metadata)
-        })?;
+        let root = self.reseal(&view, &found, |root| set_all(root, &request.attributes))?;
         let command = v1::SetAttributes { root: Some(root), if_version: request.if_version };
         self.propose(&request.mutation, Kind::SetAttributes(command)).await
     }
@@ -84,6 +75,21 @@ impl Session {
             sealed_root: seal_root(&key, &bound, &root, self.parts().keyring.entropy())?.into(),
         })
     }
+}
+
+pub(super) fn check_all(attributes: &HashMap<String, String>, path: &DfsPath) -> Result<(), DfsError> {
+    let is_folder = path.key.as_str().ends_with('/');
+    attributes.iter().try_for_each(|(name, value)| check(name, value, is_folder))
+}
+
+pub(super) fn set_all(root: &mut Root, attributes: &HashMap<String, String>) -> Result<(), DfsError> {
+    let was_link = root.user_metadata.get(MODE).is_some_and(|mode| is_symlink(mode));
+    if attributes.get(MODE).is_some_and(|mode| is_symlink(mode) != was_link) {
+        let message = "the type of a file cannot change in place: write the file again";
+        return Err(DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("needs_new_version"));
+    }
+    root.user_metadata.extend(attributes.clone());
+    check_metadata_bytes(&root.user_metadata)
 }
 
 fn check(name: &str, value: &str, is_folder: bool) -> Result<(), DfsError> {

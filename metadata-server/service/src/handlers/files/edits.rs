@@ -7,12 +7,13 @@ use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
 use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, media_types};
-use metadata_core::apply::RELEASE_0_11;
+use metadata_core::apply::{RELEASE_0_11, require_level};
 use metadata_core::authz::{Authorized, S3Action};
 use metadata_core::query::{self, FileView};
 
+use super::attributes;
 use crate::handlers::uploads::transaction::check_metadata_bytes;
-use crate::pipeline::session::{Session, cluster_row};
+use crate::pipeline::session::{Session, cluster_row, deleted};
 use crate::raft::StateView;
 
 /// Only the writer knows whether the new content has it too.
@@ -93,10 +94,33 @@ impl Session {
     /// What a rename brings that is an edit. One whose source the caller may not read is an ordinary rename.
     pub(super) async fn renamed_edit(
         &self,
-        edit: Option<&v1::Edit>,
+        request: &v1::RenameRequest,
         bucket: &v1::BucketRow,
         (from, to): (&DfsPath, &DfsPath),
     ) -> Result<Option<(Box<v1::EditFacts>, v1::ResealedRoot)>, DfsError> {
+        attributes::check_all(&request.attributes, to)?;
+        let found = self.resealed_source(request, bucket, (from, to)).await?;
+        // A repeated request gets its first response, although its source is gone.
+        if found.is_none() && !request.attributes.is_empty() && self.answered(&request.mutation)?.is_none() {
+            let view = self.view().await?;
+            require_level(&view, RELEASE_0_11)?;
+            let source = query::find_by_path(&view, self.viewer()?, from, None, S3Action::PutObject)?;
+            source.row.as_ref().ok_or_else(|| deleted(&source))?;
+            let message = "only a rename that is an edit of a file which you may read can set attributes";
+            return Err(
+                DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("needs_new_version")
+            );
+        }
+        Ok(found)
+    }
+
+    async fn resealed_source(
+        &self,
+        request: &v1::RenameRequest,
+        bucket: &v1::BucketRow,
+        (from, to): (&DfsPath, &DfsPath),
+    ) -> Result<Option<(Box<v1::EditFacts>, v1::ResealedRoot)>, DfsError> {
+        let edit = request.edit.as_ref();
         if edit.is_none() || from == to {
             return Ok(None);
         }
@@ -112,7 +136,8 @@ impl Session {
             return Ok(None);
         };
         let root = self.reseal(&view, &source, |root| {
-            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)
+            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
+            attributes::set_all(root, &request.attributes)
         })?;
         Ok(Some((inheritance.facts, root)))
     }

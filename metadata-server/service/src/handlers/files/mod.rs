@@ -9,6 +9,7 @@ pub mod tags;
 mod attributes;
 mod cursors;
 mod earlier_versions;
+mod file_locks;
 mod find;
 mod list_entries;
 mod listed_metadata;

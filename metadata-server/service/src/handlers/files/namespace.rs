@@ -240,7 +240,7 @@ impl Session {
         if bucket.has_access_row && self.answered(&request.mutation)?.is_none() {
             query::find_by_path(&view, self.viewer()?, &from, None, S3Action::GetObject)?;
         }
-        let (edit, root) = self.renamed_edit(request.edit.as_ref(), &bucket, (&from, &to)).await?.unzip();
+        let (edit, root) = self.renamed_edit(&request, &bucket, (&from, &to)).await?.unzip();
         let kind = Kind::RenameFile(v1::RenameFile {
             bucket_id: bucket.bucket_id,
             from: from.key.to_string(),

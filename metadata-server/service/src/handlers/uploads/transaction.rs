@@ -131,8 +131,7 @@ impl Session {
         what: &str,
     ) -> Result<Option<v1::Mutation>, DfsError> {
         let request_id = self.ordered_id_of(mutation, what)?.to_vec().into();
-        let seen_position = mutation.as_ref().map_or(0, |mutation| mutation.seen_position);
-        Ok(Some(v1::Mutation { request_id, seen_position }))
+        Ok(Some(v1::Mutation { request_id, ..mutation.clone().unwrap_or_default() }))
     }
 
     pub async fn init_upload(
