@@ -66,8 +66,19 @@ const methods = {
   RenamePrefix({ from, to }) {
     if (!below(from).length) refuse("not_found");
     if (below(to).length) refuse("already_exists");
+    if (from.endsWith("/large/")) refuse("limit_exceeded");
     const renamed = below(from).map((path) => ({ key: rename(path, to + path.slice(from.length)).path }));
     return { files: renamed.length, renamed, position: String(++position) };
+  },
+  MoveFolder: ({ from, to }) => ({ moveId: JSON.stringify([from, to]) }),
+  /** A file that is called `stop` stops it. */
+  GetFolderMove({ moveId }) {
+    const [from, to] = JSON.parse(moveId);
+    const [next] = below(from);
+    const ended = !next || next.endsWith("/stop");
+    if (!ended) rename(next, to + next.slice(from.length));
+    const error = ended && next ? { message: "you may not" } : null;
+    return { ended, error, files: String(below(to).length), position: String(++position) };
   },
   EndFolderLinks({ path }) {
     unshared.push(path);
@@ -177,6 +188,32 @@ test("a rename whose response was lost ends the links, also if the old name is i
   await assert.rejects(finish(operation));
   write("/b/a/private", "private");
   assert.deepEqual([failed(await finish(operation)), unshared], [[], ["/b/a/"]]);
+});
+
+test("a large folder is moved by the cluster, and its links end only afterwards", async () => {
+  for (const name of ["1", "2"]) write(`/b/large/${name}`, name);
+  const operation = begin({ tree: "move", from: "/b/large/", to: "/b/z/" });
+  after.GetFolderMove = lost;
+  await assert.rejects(finish(operation));
+  assert.deepEqual(unshared, []);
+  assert.deepEqual([failed(await finish(operation)), operation.progress.files], [[], 2]);
+  assert.deepEqual([below("/b/"), unshared], [["/b/z/1", "/b/z/2"], ["/b/large/"]]);
+});
+
+test("a move that the cluster has stopped is named, and ends no grant", async () => {
+  for (const name of ["1", "stop", "z"]) write(`/b/large/${name}`, name);
+  const { problems } = await finish(begin({ tree: "move", from: "/b/large/", to: "/b/z/" }));
+  assert.match(problems[0].why, /stopped after 1 file: you may not/);
+  assert.deepEqual([below("/b/"), unshared], [["/b/large/stop", "/b/large/z", "/b/z/1"], []]);
+});
+
+test("half a move is not taken for a whole one after a reload", async () => {
+  for (const name of ["1", "stop"]) write(`/b/large/${name}`, name);
+  const first = begin({ tree: "move", from: "/b/large/", to: "/b/z/" });
+  after.MoveFolder = () => rename("/b/large/1", "/b/z/1") && lost();
+  await assert.rejects(finish(first));
+  await settle(reloaded(first));
+  assert.deepEqual(unshared, []);
 });
 
 test("a response that breaks off is no refusal", async () => {

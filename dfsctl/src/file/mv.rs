@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, RenamedPrefix, v1};
+use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, MovedFolder, Progress, v1};
+use dfs_types::limits::MAX_RENAMED_FILES;
 use futures::TryStreamExt;
 use serde_json::json;
 use tokio::sync::OnceCell;
@@ -24,7 +25,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along in one step, and end otherwise.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along, unless it moves file by file: then they end.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -116,8 +117,9 @@ async fn move_tree(
     vacant_shares::confirm_move(client, &listed, &base, args.allow_shared, context.output).await?;
     // From now on the target is a directory, so the same command would move the rest into it.
     let again = interrupted::words(into || args.no_target_directory, "mv");
-    let interrupted =
-        format!("interrupted; each file has its old or its new name. Run {again} to move the rest");
+    let interrupted = format!(
+        "interrupted; each file has its old or its new name. If the cluster does not finish the move by itself, run {again} to move the rest"
+    );
     context.set_interrupt_message(format!(
         "{interrupted}. If none is left, `{}` ends the share links to the old name, and its grants",
         format::printable(&ending_command(from))
@@ -132,7 +134,7 @@ async fn move_tree(
         }
         links
     };
-    if let Some(report) = move_atomically(client, from, &base, args, context).await? {
+    if let Some(report) = rename_folder(client, (from, &base), listed.len(), args, context).await? {
         return finish(report, end_links().await, context);
     }
     let progress = Progress::new();
@@ -187,10 +189,10 @@ fn is_gone(stat: dfs_client::Result<v1::FileInfo>) -> Option<bool> {
 }
 
 /// None: nothing has moved, and the files are tried one by one.
-async fn move_atomically(
+async fn rename_folder(
     client: &Client,
-    from: &Address,
-    to: &Address,
+    (from, to): (&Address, &Address),
+    files: usize,
     args: &MvArgs,
     context: &Context,
 ) -> Result<Option<Report>, CliError> {
@@ -199,19 +201,38 @@ async fn move_atomically(
         return Ok(None);
     }
     let start = Instant::now();
-    let moved = match client.rename_prefix(&from.folder(), &to.folder()).await {
-        Ok(RenamedPrefix::Moved(moved)) => moved,
-        Ok(RenamedPrefix::NotAtomic(why)) => {
+    let progress = Progress::new();
+    let bar = (files > MAX_RENAMED_FILES).then(|| Bar::follow(context.output, &progress, Some(files as u64)));
+    let outcome = client.move_folder(&from.folder(), &to.folder(), &progress).await;
+    drop(bar);
+    let moved = match outcome {
+        Ok(MovedFolder::Atomic(moved)) => moved,
+        Ok(MovedFolder::Paged(moved)) => v1::RenamePrefixResponse {
+            files: u32::try_from(moved.files).unwrap_or(u32::MAX),
+            ..Default::default()
+        },
+        Ok(MovedFolder::Stopped(moved, error)) => {
+            let error = error.context(format_args!("stopped after {} or more of {files} files", moved.files));
+            return Err(CliError::from(error).with_hint(format::printable(&format!(
+                "each file has its old or its new name, and is shared as before. Once that is mended, `dfsctl mv -r -T -n {} {}` \
+                 moves the rest. That ends the grants of the old name, and names them: share the subfolders that it moves again",
+                interrupted::quoted(&from.to_string()),
+                interrupted::quoted(&to.to_string())
+            ))));
+        }
+        Ok(MovedFolder::Unsupported(why)) => {
             context.output.note(format::printable(&format!("moving file by file: {why}")));
             return Ok(None);
         }
         Err(error) if error.is_retryable() => {
             return Err(CliError::from(error).with_hint(format::printable(&format!(
-                "all files have moved or none has, which `dfsctl ls` shows. If they have, `{}` ends the share links to the old \
-                 name",
+                "if the rename has begun, the cluster goes on with it, which `dfsctl ls` shows. When the old name has no files, `{}` \
+                 ends the share links to it",
                 ending_command(from)
             ))));
         }
+        // File by file it would stop halfway, and end the grants.
+        Err(error) if error.code == ErrorCode::QuotaExceeded => return Err(error.into()),
         // The directories are merged, or the files that cannot move are named.
         Err(_) => return Ok(None),
     };

@@ -37,6 +37,7 @@ const OPERATIONS = new Map(
     ListPrincipals: "List users and groups",
     Login: "Log in",
     Logout: "Log out",
+    MoveFolder: "Rename or move a large folder",
     OpenLink: "Open a link",
     OpenRead: "Read or download a file",
     PlanChunks: "Plan an upload",

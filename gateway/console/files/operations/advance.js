@@ -58,11 +58,11 @@ async function runBatch(operation, batch) {
   const queue = batch.chains.values();
   const work = async () => {
     for (const chain of queue) {
-      const failure = await runChain(chain, isInDoubt);
+      const failure = await runChain(chain, isInDoubt, () => operation.save());
       if (!failure) continue;
       const { step, error } = failure;
       const { at } = progress.position;
-      if (step.action === "folder" && goesFileByFile(/** @type {Tree} */ (plan.items[at]), error))
+      if (step.action === "folder" && !step.moveId && goesFileByFile(/** @type {Tree} */ (plan.items[at]), error))
         next = { at, cursor: "" };
       else problems.push({ path: step.from, why: reasonFor(step, error) });
     }
@@ -85,11 +85,11 @@ async function runBatch(operation, batch) {
 const goesFileByFile = ({ onTaken }, error) =>
   hasCode(error, "already_exists") ? Boolean(onTaken) : !hasCode(error, "not_found");
 
-/** @param {Chain} chain @param {boolean} isInDoubt */
-async function runChain(chain, isInDoubt) {
+/** @param {Chain} chain @param {boolean} isInDoubt @param {() => Promise<unknown>} save */
+async function runChain(chain, isInDoubt, save) {
   for (const [index, step] of chain.entries()) {
     try {
-      step.made ??= await perform(step, chain[index - 1]);
+      step.made ??= await perform(step, chain[index - 1], save);
     } catch (error) {
       if (interrupts(error)) throw error;
       // Other errors come from a response that has broken off.

@@ -1,5 +1,5 @@
 // A folder's share links and grants name its path, so they would give the files of a later folder with that name. They end when
-// the folder goes, except that an atomic rename takes the grants along.
+// the folder goes, except that a rename by the cluster takes the grants along.
 import { call } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";

@@ -3,7 +3,7 @@
 /**
  * One change. The server refuses to replace, move or delete a file that lacks the version named here, so repeating it is harmless.
  * @typedef {object} Step
- * @property {"rename" | "copy" | "delete" | "purge" | "restore" | "folder"} action `folder` is an atomic rename of a folder.
+ * @property {"rename" | "copy" | "delete" | "purge" | "restore" | "folder"} action `folder` is the cluster's rename of a folder.
  * @property {string} from
  * @property {string} [version] Of `from`.
  * @property {string} [size]
@@ -12,6 +12,8 @@
  * @property {{path: string, version?: string}} [needs] A file that must still have this version, or else the one that the step
  *   before has made. Mostly this step removes its only other copy.
  * @property {{key: string, version: string, size: string}} [witness] A file in a `folder`. It shows later whether that has moved.
+ * @property {boolean} [isPaged] A `folder` that is too large for one step.
+ * @property {string} [moveId] Once a `folder` has begun to move in pages.
  * @property {boolean} [isFinal] The user cannot get back what it deletes or replaces.
  * @property {string} [made] Once it is done: the version that it has made.
  * @property {string[]} [keys] Once a `folder` is done: its files. They are only counted.

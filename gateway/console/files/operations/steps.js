@@ -1,7 +1,8 @@
 // Carries out one step, and finds out whether a step whose response was lost has happened.
 import { ApiError, call, hasCode } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
-import { firstPage, liveFile } from "./lookup.js";
+import { endOfMove, moveFolder } from "./folder-move.js";
+import { firstPage, hasFiles, liveFile } from "./lookup.js";
 
 /** @import { Step } from "./plan.js" */
 
@@ -13,8 +14,12 @@ async function head(path) {
   return file?.path === path ? file : null;
 }
 
-/** Returns the version that it has made. @param {Step} step @param {Step} [before] In its chain. @returns {Promise<string>} */
-export async function perform(step, before) {
+/**
+ * Returns the version that it has made.
+ * @param {Step} step @param {Step | undefined} before In its chain. @param {() => Promise<unknown>} save Writes the journal.
+ * @returns {Promise<string>}
+ */
+export async function perform(step, before, save) {
   const { action, from, version = "0", to, over = "0", needs } = step;
   if (needs && (await liveFile(needs.path))?.version !== (needs.version ?? before?.made)) {
     if (needs.path === from) throw changed();
@@ -36,11 +41,8 @@ export async function perform(step, before) {
       if (!restored) throw changed();
       return version;
     }
-    case "folder": {
-      const { files, renamed, position } = await call("RenamePrefix", { from, to });
-      step.keys = renamed.length ? renamed.map(({ key }) => key) : Array(files).fill("");
-      return position;
-    }
+    case "folder":
+      return moveFolder(step, save);
   }
 }
 
@@ -52,11 +54,13 @@ const isSameContent = (one, other) =>
     : Boolean(one.etag?.digest) && one.etag?.digest === other.etag?.digest);
 
 /** The version that the step has made, if the files look as it leaves them. @param {Step} step @returns {Promise<string | undefined>} */
-export async function outcomeOf({ action, from, version, size, to = from, over, witness }) {
+export async function outcomeOf({ action, from, version, size, to = from, over, witness, isPaged, moveId }) {
   /** @param {unknown} isDone */
   const doneIf = (isDone) => (isDone ? "0" : undefined);
   if (action === "folder") {
-    if (!witness) return undefined;
+    if (moveId) return doneIf(!(await endOfMove({ action, from, moveId })).error);
+    // The witness moves with the first page.
+    if (!witness || (isPaged && (await hasFiles(from)))) return undefined;
     const [left, arrived] = await Promise.all([from, to].map((folder) => liveFile(folder + witness.key)));
     return doneIf(left?.version !== witness.version && arrived?.size === witness.size);
   }
