@@ -163,6 +163,29 @@ pub fn a_third_stays_down() -> History {
     })
 }
 
+/// The only node of a zone loses its large packets, so the first stripes go without that zone. The domain balance tried to move a
+/// shard there, timeout after timeout. That held the only slot of the source, whose replicas were never converted. That took a
+/// certain order of the conversions, which about half of the seeds had.
+pub fn gray_failure_of_a_whole_zone(seed: u64) -> History {
+    run(seed, |world| async move {
+        world.with(|state| {
+            let profile = &mut state.profile;
+            (profile.nodes, profile.domains, profile.zones, profile.repair_per_node) = (4, 4, 3, 1);
+        });
+        found_cluster(&world).await;
+        world.with(|state| state.set_policy(0, complete(v1::Policy { target: 2, ..Default::default() })));
+        sleep_ms(5_000).await;
+        for chunk in 0..CHUNKS {
+            let file = File { bucket: 0, chunks: vec![chunk] };
+            users::upload(&world, chunk as u64, &file).await.expect("no fault is on");
+            world.with(|state| state.files.insert(chunk as u64, file));
+        }
+        convergence::convert_past_gray_failure(&world, Some("n3")).await;
+        world.with(State::end_faults);
+        convergence::become_whole(&world).await;
+    })
+}
+
 async fn six_nodes_with_a_file(world: &World, policy: v1::Policy) {
     world.with(|state| (state.profile.nodes, state.profile.domains) = (6, 6));
     found_cluster(world).await;

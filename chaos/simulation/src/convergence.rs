@@ -23,8 +23,9 @@ pub async fn become_whole(world: &World) {
 }
 
 /// One node of a whole cluster keeps losing its large packets. The others can convert every chunk without it, so they must.
-pub async fn convert_past_gray_failure(world: &World) {
-    let chunks = world.with(|state| state.begin_gray_failure().expect("rows decode"));
+/// None: any node.
+pub async fn convert_past_gray_failure(world: &World, failing: Option<&str>) {
+    let chunks = world.with(|state| state.begin_gray_failure(failing).expect("rows decode"));
     let unconverted = |state: &State| {
         let has_no_stripe =
             |chunk: &usize| state.chunk(*chunk).is_some_and(|view| view.own_stripe().is_none());
@@ -50,11 +51,11 @@ async fn wait(world: &World, failure: &str, unfinished: impl Fn(&State) -> Optio
 
 impl State {
     /// Returns the chunks that are to be split.
-    fn begin_gray_failure(&mut self) -> Result<Vec<usize>, DfsError> {
+    fn begin_gray_failure(&mut self, failing: Option<&str>) -> Result<Vec<usize>, DfsError> {
         let code = catalog::code((2, 1));
         let nodes = query::nodes_in_cluster(&self.log.rows)?;
-        let failing = &nodes[self.random.index(nodes.len())].row.node_id;
-        let others = nodes.iter().filter(|found| found.row.node_id != *failing);
+        let failing = failing.unwrap_or_else(|| &nodes[self.random.index(nodes.len())].row.node_id);
+        let others = nodes.iter().filter(|found| found.row.node_id != failing);
         if !fits(
             code,
             others.map(|found| found.row.domain.as_str()),

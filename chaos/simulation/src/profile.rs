@@ -77,7 +77,7 @@ pub struct Profile {
     pub operator_ms: u64,
     pub scrub_ms: u64,
     pub ends_with_gray_failure: bool,
-    repair_per_node: usize,
+    pub repair_per_node: usize,
     challenges: bool,
     pub max_page_rows: usize,
 }

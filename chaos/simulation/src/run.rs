@@ -71,7 +71,7 @@ async fn script(world: &World) {
     storm(world, profile.storm_ms).await;
     convergence::become_whole(world).await;
     if profile.ends_with_gray_failure {
-        convergence::convert_past_gray_failure(world).await;
+        convergence::convert_past_gray_failure(world, None).await;
         world.with(State::end_faults);
         convergence::become_whole(world).await;
     }
@@ -101,7 +101,7 @@ async fn storm(world: &World, millis: u64) {
 }
 
 impl State {
-    fn end_faults(&mut self) {
+    pub fn end_faults(&mut self) {
         self.announce("the faults end".to_owned());
         self.is_stormy = false;
         self.nodes.iter_mut().for_each(|node| node.troubles.clear());

@@ -81,6 +81,14 @@ fn a_simulated_shard_is_rebuilt_although_a_third_of_the_nodes_stay_down() {
 }
 
 #[test]
+fn simulated_moves_to_a_node_that_stalls_leave_time_for_conversions() {
+    for seed in 0..8 {
+        let history = cases::gray_failure_of_a_whole_zone(seed);
+        assert_eq!(history.violation(), None, "seed {seed}\n{}", history.story());
+    }
+}
+
+#[test]
 fn each_simulated_regression_can_still_be_put_back() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
     let checked =

@@ -4,6 +4,10 @@
 //!
 //! The pass over all chunks (`census.rs`) marks them, when the set of domains with live nodes has changed and once in an inventory
 //! interval. This worker is slow, and it waits while any chunk lacks copies, because that is more urgent.
+//!
+//! A degraded node is a target if no other adds the domain or zone, and copies to it may all time out. Each holds a slot of its
+//! healthy source meanwhile, perhaps the only one. So the worker backs off for as long as a failed copy took, which leaves half of
+//! the time to other work.
 
 use background_work::{Next, Work};
 use dfs_types::DfsError;
@@ -15,7 +19,7 @@ use tokio::time::Instant;
 
 use super::copying::{Failures, nodes_to_ask};
 use super::marked_ranges::MarkedRanges;
-use super::moving::{Mover, UNPACED};
+use super::moving::{BatchOutcome, Mover, UNPACED};
 use super::trim::{shed_surplus, slow_pause};
 use crate::node_registry::registry::NodeRegistry;
 use crate::{NodeTable, RepairEvent, ReplicaManager, View};
@@ -47,13 +51,8 @@ impl DomainBalance {
         Self { mover, failures: Failures::default(), marked }
     }
 
-    /// Gives each of these chunks a copy in a new domain, and takes one away that shares its domain with another. Returns
-    /// the first chunk for which the nodes had no time.
-    async fn balance(
-        &mut self,
-        table: &NodeTable,
-        crowded: &[ChunkView],
-    ) -> Result<Option<ChunkKey>, DfsError> {
+    /// Gives each of these chunks a copy in a new domain, and takes one away that shares its domain with another.
+    async fn balance(&mut self, table: &NodeTable, crowded: &[ChunkView]) -> Result<BatchOutcome, DfsError> {
         let now = self.mover.manager.now();
         let nodes = self.mover.unloaded_nodes(table, NodeRegistry::unreserved);
         let avoid = self.failures.avoid(&self.mover.manager.registry, now);
@@ -67,7 +66,7 @@ impl DomainBalance {
         shed_surplus(&self.mover.manager, &added).await?;
         // Three replicas of one machine need two moves when two machines join at once.
         self.marked.mark(crowded.iter().filter(|chunk| chunk.stripe.is_none() && added.contains(&chunk.key)));
-        Ok(outcome.deferred.first().map(|order| order.chunk))
+        Ok(outcome)
     }
 }
 
@@ -90,8 +89,12 @@ impl Work for DomainBalance {
         let looked = began.elapsed();
         if !crowded.is_empty() {
             let balanced = self.balance(&table, &crowded).await;
-            if let Some(deferred) = balanced.inspect_err(|_| self.marked.mark(&crowded))? {
-                self.marked.mark(crowded.iter().skip_while(|chunk| chunk.key != deferred));
+            let outcome = balanced.inspect_err(|_| self.marked.mark(&crowded))?;
+            if let Some(deferred) = outcome.deferred.first() {
+                self.marked.mark(crowded.iter().skip_while(|chunk| chunk.key != deferred.chunk));
+            }
+            if outcome.slowest_failure > looked {
+                return Ok(Next::After(outcome.slowest_failure));
             }
         }
         Ok(slow_pause(timing, looked))

@@ -42,6 +42,8 @@ pub(super) struct BatchOutcome {
     pub failed: Vec<(RepairOrder, DfsError)>,
     /// Their nodes had no time for them. They are in the order of the batch.
     pub deferred: Vec<RepairOrder>,
+    /// The longest time for which a copy that failed has held the slots of its nodes.
+    pub slowest_failure: Duration,
 }
 
 /// What one batch asks of a node.
@@ -113,6 +115,7 @@ impl Mover {
                     Err(error) => {
                         tracing::info!(chunk = %order.chunk.chunk, node = %order.target, code = %error.code, %error, "copy failed");
                         outcome.failed.push((order, error));
+                        outcome.slowest_failure = outcome.slowest_failure.max(began.elapsed());
                     }
                 }
                 ended = under_way.next().now_or_never().flatten();
