@@ -4,6 +4,7 @@ set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
 [ -w /dev/fuse ] || lack "this user cannot open /dev/fuse: run it as root, on a machine with FUSE"
+command -v rsync >/dev/null || lack "rsync is missing (Debian: rsync)"
 if ! command -v fusermount3 >/dev/null; then
   fuse=$("$here/scripts/debs.sh" "$here/scripts/peers/fuse-debs.txt")
   PATH=$PATH:$fuse/bin:$fuse/usr/bin

@@ -14,7 +14,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::extents::{Extent, Extents};
 use crate::spool::{EXTENT_COST, Spool};
-use crate::store::{Labels, Object};
+use crate::store::{Labels, Lease, Object};
 
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
@@ -25,6 +25,9 @@ pub(crate) enum Record {
     Target {
         key: String,
         if_version: u64,
+        /// That the commit carries. A field, because an older release would cut the journal off at a record that it does not know.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        lease: Option<Lease>,
     },
     /// The file is the first `bytes` of this version. Only before any write.
     Inherit {
@@ -57,6 +60,7 @@ pub(crate) enum Record {
 pub(crate) struct Journal {
     pub key: String,
     pub if_version: u64,
+    pub lease: Option<Lease>,
     pub base: Option<Object>,
     /// So many bytes at the start are those of `base`, unless they were written. Other unwritten bytes are zero.
     pub inherited: u64,
@@ -131,7 +135,9 @@ impl Journal {
     fn apply(&mut self, record: Record, at: u64) {
         self.length = at;
         match record {
-            Record::Target { key, if_version } => (self.key, self.if_version) = (key, if_version),
+            Record::Target { key, if_version, lease } => {
+                (self.key, self.if_version, self.lease) = (key, if_version, lease)
+            }
             Record::Inherit { base, bytes, labels } => {
                 (self.base, self.inherited, self.size, self.labels) = (base, bytes, bytes, labels);
                 self.closed_in = None;
@@ -199,7 +205,24 @@ impl Draft {
     }
 
     pub fn retarget(&mut self, key: &str, if_version: u64) -> io::Result<()> {
-        self.note(Record::Target { key: key.to_owned(), if_version })
+        self.note(Record::Target { key: key.to_owned(), if_version, lease: self.journal.lease })
+    }
+
+    /// To a new name, which no lock guards.
+    pub fn divert(&mut self, key: &str) -> io::Result<()> {
+        self.note(Record::Target { key: key.to_owned(), if_version: 0, lease: None })
+    }
+
+    /// The first lease stays.
+    pub fn fence(&mut self, lease: Option<Lease>) -> io::Result<()> {
+        if lease.is_none() || self.journal.lease.is_some() {
+            return Ok(());
+        }
+        self.note(Record::Target {
+            key: self.journal.key.clone(),
+            if_version: self.journal.if_version,
+            lease,
+        })
     }
 
     pub fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {

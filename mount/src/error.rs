@@ -4,6 +4,8 @@ use std::io;
 
 use dfs_client::{DfsError, ErrorCode};
 
+const LEASE_REVOKED: &str = "lease_revoked";
+
 /// Why a mount did not start or end.
 #[derive(Debug, thiserror::Error)]
 pub enum MountError {
@@ -27,7 +29,7 @@ impl Errno {
             ErrorCode::QuotaExceeded => libc::EDQUOT,
             ErrorCode::NoSpace => libc::ENOSPC,
             ErrorCode::Unauthenticated | ErrorCode::PermissionDenied => libc::EACCES,
-            ErrorCode::FailedPrecondition => libc::EPERM,
+            ErrorCode::FailedPrecondition if !is_revoked(error) => libc::EPERM,
             // A name that is missing is no error of the store. This is a version that has gone.
             ErrorCode::NotFound | ErrorCode::BucketNotFound | ErrorCode::VersionMismatch => libc::ESTALE,
             ErrorCode::AlreadyExists => libc::EEXIST,
@@ -58,6 +60,16 @@ pub(crate) fn is_transient(error: &DfsError) -> bool {
             | ErrorCode::NotEnoughNodes
             | ErrorCode::RequestTooOld
     )
+}
+
+/// A change that was made under a lock which another mount has taken since.
+pub(crate) fn revoked() -> DfsError {
+    let message = "the mount has lost its lock on this file: close the file, and lock it again";
+    DfsError::new(ErrorCode::FailedPrecondition, message).with_reason(LEASE_REVOKED)
+}
+
+pub(crate) fn is_revoked(error: &DfsError) -> bool {
+    error.reason().as_str() == LEASE_REVOKED
 }
 
 pub(crate) fn of_spool(error: io::Error) -> DfsError {

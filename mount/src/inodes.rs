@@ -16,7 +16,7 @@ use crate::fs::FileState;
 use crate::lineage;
 use crate::options::MountOptions;
 use crate::path;
-use crate::store::Object;
+use crate::store::{Lease, Object};
 
 pub(crate) const ROOT: u64 = 1;
 /// JavaScript compares inode numbers as doubles.
@@ -36,6 +36,8 @@ pub(crate) struct Inode {
     pub opens: u32,
     /// It was deleted or replaced through this mount, so what is written to it is not kept.
     pub is_removed: bool,
+    /// It has followed its draft to a conflict key, and handles from before are open.
+    pub is_conflict_copy: bool,
     /// When another client's rename has moved it. A directory is of no use then.
     pub moved_at: Option<Instant>,
     /// A rename has changed `path`, and `state` does not know yet.
@@ -63,7 +65,11 @@ impl Inode {
             self.has_stale_pages |= !is_same;
             (self.attr, self.file_id, self.version) = (attr, object.file_id.clone(), object.version);
             state.replace_base(Arc::clone(object));
-        } else if position >= self.position && attr.kind == self.attr.kind && attr.differs_from(&self.attr) {
+        } else if position >= self.position
+            && attr.kind == self.attr.kind
+            && attr.differs_from(&self.attr)
+            && !state.has_unsent_attributes()
+        {
             self.attr = Attr { ctime_ns: now_ns(), ..attr };
             state.replace_metadata(object);
         }
@@ -77,6 +83,7 @@ pub(crate) struct Backlog {
     pub spool_bytes: u64,
     pub error: Option<String>,
     pub failures: u32,
+    pub lease: Option<Lease>,
     /// When the draft was begun. None for that of an earlier mount.
     pub begun: Option<Instant>,
     pub checkpointed: Option<Instant>,
@@ -109,6 +116,11 @@ impl Inodes {
 
     pub fn path(&self, number: u64) -> Option<&str> {
         self.by_number.get(&number).map(|inode| inode.path.as_str())
+    }
+
+    /// None if this mount has deleted or replaced it.
+    pub fn live_path(&self, number: u64) -> Option<&str> {
+        self.by_number.get(&number).filter(|inode| !inode.is_removed).map(|inode| inode.path.as_str())
     }
 
     pub fn at(&self, path: &str) -> Option<u64> {
@@ -149,6 +161,7 @@ impl Inodes {
             lookups: 0,
             opens: 0,
             is_removed: false,
+            is_conflict_copy: false,
             file_id: object.as_ref().map(|object| object.file_id.clone()).unwrap_or_default(),
             changed_at: 0,
             moved_at: None,

@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use crate::callers::Callers;
 use crate::cluster::{self, Cluster};
 use crate::error::MountError;
-use crate::fs::{FileSystem, Invalidation};
+use crate::fs::{FileSystem, Invalidation, RENEWAL_INTERVAL};
 use crate::fuse::Adapter;
 use crate::options::MountOptions;
 use crate::spool::{Identity, PendingFile, Spool};
@@ -100,6 +100,8 @@ impl Mount {
             tokio::spawn(cluster::follow(cluster, Arc::clone(&fs))),
             tokio::spawn(retry(Arc::clone(&fs))),
             tokio::spawn(checkpoint(Arc::clone(&fs))),
+            tokio::spawn(renew_lease(Arc::clone(&fs))),
+            tokio::spawn(tend_locks(Arc::clone(&fs))),
         ];
         Ok(Self { fs, unmounter: Arc::new(Mutex::new(unmounter)), ended, tasks })
     }
@@ -123,7 +125,7 @@ impl Mount {
     }
 
     /// Commits all that is uncommitted, and retries for at most `patience`. A file that is still being written gets a name that
-    /// ends in `.partial`. What it returns is synced to the spool, and the next mount commits it.
+    /// ends in `.partial`. What it returns is synced to the spool, and the next mount commits it. The mount's locks end.
     pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
         self.fs.drain(patience).await
     }
@@ -154,8 +156,29 @@ async fn checkpoint(fs: Arc<FileSystem>) {
     }
 }
 
+/// A task of its own, so that no commit delays it.
+async fn renew_lease(fs: Arc<FileSystem>) {
+    loop {
+        tokio::join!(tokio::time::sleep(RENEWAL_INTERVAL), fs.renew_lease());
+    }
+}
+
+async fn tend_locks(fs: Arc<FileSystem>) {
+    loop {
+        fs.tend_locks().await;
+        tokio::time::sleep(RETRY_POLL).await;
+    }
+}
+
 fn notify(notifier: &Notifier, queue: Receiver<Invalidation>) {
-    for Invalidation { parent, name } in queue {
+    for invalidation in queue {
+        let (parent, name) = match invalidation {
+            Invalidation::Name { parent, name } => (parent, name),
+            Invalidation::Barrier(done) => {
+                drop(done);
+                continue;
+            }
+        };
         let (parent, name) = (INodeNo(parent), OsStr::new(&name));
         // Before Linux 6.2 an entry can only be dropped. Other errors say that the kernel does not have it.
         if notifier.expire_entry(parent, name).is_err_and(|error| error.raw_os_error() == Some(libc::ENOTSUP))

@@ -1,4 +1,5 @@
-//! The folder with uncommitted data: one file for each draft, a lock, and a note that says whose they are.
+//! The folder with uncommitted data: one file for each draft, a lock, a note that says whose they are, and the leases
+//! that the mount has not ended.
 
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io;
@@ -12,10 +13,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::draft::{Draft, Journal};
 use crate::error::MountError;
+use crate::store::Lease;
 use crate::telemetry::SPOOL_BYTES;
 
 const FORMAT: u32 = 1;
 const IDENTITY_FILE: &str = "spool.json";
+const LEASES_FILE: &str = "leases.json";
 const EXTENSION: &str = "draft";
 /// What an extent takes in memory is bounded through the spool's limit, in which each counts as so many bytes more.
 pub(crate) const EXTENT_COST: u64 = 1024;
@@ -107,6 +110,19 @@ impl Spool {
 
     pub fn new_path(&self) -> PathBuf {
         self.folder.join(format!("{}.{EXTENSION}", self.next.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// Without the file, or with a damaged one, they lapse by themselves.
+    pub fn leases(&self) -> Vec<Lease> {
+        let bytes = fs::read(self.folder.join(LEASES_FILE)).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    /// Blocks.
+    pub fn save_leases(&self, leases: &[Lease]) -> io::Result<()> {
+        let options = atomic_file::Options { mode: Some(0o600), ..Default::default() };
+        atomic_file::replace(&self.folder.join(LEASES_FILE), &serde_json::to_vec(leases)?, options)?;
+        Ok(())
     }
 
     pub fn used(&self) -> u64 {

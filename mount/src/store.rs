@@ -42,6 +42,25 @@ pub(crate) struct EditMark {
     pub keeps_attributes: bool,
 }
 
+/// The file is the next content of the name that it gets.
+#[derive(Clone, Copy)]
+pub(crate) struct Save<'a> {
+    /// Of its commits. With versioning they then leave no version under the old name.
+    pub writer_id: Option<[u8; 16]>,
+    /// Entries of the metadata that change with the name.
+    pub attributes: &'a BTreeMap<String, String>,
+}
+
+/// The id under which a mount holds its locks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) struct Lease(pub [u8; 16]);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum LockMode {
+    Shared,
+    Exclusive,
+}
+
 /// The result of a mutation.
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Committed {
@@ -117,14 +136,32 @@ pub(crate) enum Mutation<'a> {
         to: &'a str,
         if_version: u64,
         if_to_version: u64,
-        /// The file is the next content of `to`.
-        is_edit: bool,
+        save: Option<Save<'a>>,
     },
     /// Fails with `unimplemented` if it cannot be done in one step.
     RenameFolder {
         from: &'a str,
         to: &'a str,
     },
+    /// Renames a folder in pages, and waits for the last. Fails with `unimplemented` only if nothing has moved.
+    MoveFolder {
+        from: &'a str,
+        to: &'a str,
+    },
+}
+
+impl<'a> Mutation<'a> {
+    /// The keys of the files that it changes.
+    pub fn keys(&self) -> Vec<&'a str> {
+        match *self {
+            Self::Put { key, .. }
+            | Self::Copy { key, .. }
+            | Self::SetAttributes { key, .. }
+            | Self::Delete { key, .. } => vec![key],
+            Self::Rename { from, to, .. } => vec![from, to],
+            Self::Drop { .. } | Self::RenameFolder { .. } | Self::MoveFolder { .. } => Vec::new(),
+        }
+    }
 }
 
 /// An entry of the change feed.
@@ -156,7 +193,7 @@ pub(crate) struct Usage {
 
 /// All reads are linearizable.
 #[async_trait]
-pub(crate) trait Store: Send + Sync {
+pub(crate) trait Store: LockStore {
     async fn stat(&self, key: &str) -> StoreResult<Option<Object>>;
     /// With `/` as the delimiter.
     async fn list(&self, prefix: &str, cursor: &str, limit: u32) -> StoreResult<Page>;
@@ -164,7 +201,8 @@ pub(crate) trait Store: Send + Sync {
     async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>>;
     /// Pins a version that may have been replaced. Not every user may.
     async fn open_version(&self, object: &Object) -> StoreResult<Arc<dyn Content>>;
-    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed>;
+    /// With a lease it is refused once that is revoked.
+    async fn mutate(&self, mutation: Mutation<'_>, lease: Option<Lease>) -> StoreResult<Committed>;
     /// `expected` is 0 if the size is unknown.
     async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>>;
     /// The changes behind a cursor. It does not wait for any.
@@ -172,6 +210,21 @@ pub(crate) trait Store: Send + Sync {
     async fn usage(&self) -> StoreResult<Usage>;
     /// Ends the share links to this prefix and to those below it. Fails if one is left.
     async fn end_links(&self, prefix: &str) -> StoreResult<()>;
+}
+
+/// Advisory locks on whole files. Where there are none, `begin_lease` and `test_lock` fail with `unimplemented`.
+#[async_trait]
+pub(crate) trait LockStore: Send + Sync {
+    /// `key`: a file that the mount may write.
+    async fn begin_lease(&self, key: &str) -> StoreResult<Lease>;
+    async fn renew_lease(&self, lease: Lease) -> StoreResult<()>;
+    /// Frees its locks, and revokes it.
+    async fn end_lease(&self, lease: Lease) -> StoreResult<()>;
+    /// Each id is a holder of its own. A known one changes its mode, wherever its file is now. False: another is in the way.
+    async fn lock(&self, lease: Lease, id: u64, key: &str, mode: LockMode) -> StoreResult<bool>;
+    async fn unlock(&self, lease: Lease, id: u64) -> StoreResult<()>;
+    /// The mode of a lock that would be in the way.
+    async fn test_lock(&self, key: &str, mode: LockMode) -> StoreResult<Option<LockMode>>;
 }
 
 /// The content of a pinned version.
@@ -200,6 +253,7 @@ pub(crate) trait Upload: Send {
         labels: &Labels,
         if_version: u64,
         edit: Option<EditMark>,
+        lease: Option<Lease>,
     ) -> StoreResult<Committed>;
 }
 

@@ -11,6 +11,7 @@ pub(crate) const WRITTEN_BYTES: &str = "fs_mount_written_bytes_total";
 pub(crate) const UPLOADED_BYTES: &str = "fs_mount_uploaded_bytes_total";
 pub(crate) const COMMITS: &str = "fs_mount_commits_total";
 pub(crate) const CONFLICTS: &str = "fs_mount_conflicts_total";
+pub(crate) const REVOKED_LEASES: &str = "fs_mount_revoked_leases_total";
 pub(crate) const HIDDEN_KEYS: &str = "fs_mount_hidden_keys_total";
 pub(crate) const SPOOL_BYTES: &str = "fs_mount_spool_bytes";
 pub(crate) const FAILED_FILES: &str = "fs_mount_failed_files";
@@ -30,6 +31,7 @@ pub fn describe_metrics() {
         (WRITTEN_BYTES, "Bytes that the kernel has written"),
         (UPLOADED_BYTES, "Bytes handed to uploads, before deduplication"),
         (CONFLICTS, "Files that were saved as conflict copies"),
+        (REVOKED_LEASES, "Times that the mount has lost its locks to another"),
         (HIDDEN_KEYS, "Keys that a listing left out, because a directory cannot show them"),
     ] {
         describe_counter!(name, help);
@@ -42,6 +44,7 @@ pub(crate) fn operation(name: &'static str, errno: Option<i32>, took: Duration) 
         None => "ok",
         Some(libc::ENOENT) => "not_found",
         Some(libc::EINTR) => "interrupted",
+        Some(libc::EAGAIN) => "locked",
         Some(libc::ESTALE) => "stale",
         Some(libc::EACCES | libc::EPERM | libc::EROFS) => "denied",
         Some(libc::EDQUOT | libc::ENOSPC) => "full",

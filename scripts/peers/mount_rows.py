@@ -21,7 +21,7 @@ from servers import ADDRESS, START_SECONDS, BenchError, Certificate, Distribute,
 
 DOCUMENT = Path(__file__).resolve().parents[2] / "docs/reference/performance.md"
 SCALE = float(os.environ.get("SCALE") or "1")
-LARGE_MIB, LISTED, UNPACKED = (max(1, round(count * SCALE)) for count in (256, 10_000, 2_000))
+LARGE_MIB, LISTED, UNPACKED, SYNCED = (max(1, round(count * SCALE)) for count in (256, 10_000, 2_000, 400))
 # A change that is not seen after this many seconds has no figure.
 CHANGE_PATIENCE = 10
 NATIVE = "dfsctl put, get, watch"
@@ -29,14 +29,16 @@ NATIVE = "dfsctl put, get, watch"
 WRITE, READ = f"write {LARGE_MIB} MiB, MiB/s", f"read {LARGE_MIB} MiB, MiB/s"
 LIST, UNPACK = f"cold `ls -l` of {LISTED:,} files, files/s", f"`tar x` of {UNPACKED:,} files, files/s"
 EDIT, CHANGE = f"4 KiB changed in {LARGE_MIB} MiB, MiB sent", "a change seen on another mount, ms"
-# The row, the other column, and the bound of our figure divided by its figure.
-TARGETS = [
+SYNC = f"`rsync -a` of {SYNCED:,} files, log entries a file"
+# The row, the other column, and the bound of our figure divided by its figure. Without a column it bounds our figure.
+TARGETS: list[tuple[str, str | None, str, float]] = [
     (WRITE, NATIVE, "at least", 0.7),
     (READ, NATIVE, "at least", 0.7),
     (LIST, S3fs.name, "at least", 5),
     (LIST, Weed.name, "at least", 0.5),
     (UNPACK, S3fs.name, "at least", 2),
-    (UNPACK, Weed.name, "at least", 0.5),
+    (UNPACK, Weed.name, "at least", 0.7),
+    (SYNC, None, "at most", 3.2),
     (EDIT, Rclone.name, "at most", 0.02),
     (CHANGE, NATIVE, "at most", 2),
 ]
@@ -114,6 +116,21 @@ def edit_mib(ours: Distribute, client: Client, key: str, model: Path) -> float:
         return client.sent_bytes() / (1 << 20)
 
 
+def entries_for_rsync(ours: Distribute, client: Client, folder: str, work: Path) -> float:
+    def position() -> int:
+        """The number of a version is the log position of its commit."""
+        address = f"dfs://{BUCKET}/position"
+        (work / "position").write_bytes(random.randbytes(8))
+        ours.dfsctl("put", work / "position", address)
+        return int(json.loads(ours.dfsctl("stat", "--output", "json", address))["version"])
+
+    with client.mounted() as point:
+        before = position()
+        long("rsync", "-a", work / "synced", point / folder)
+        client.settle()
+        return (position() - before - 1) / SYNCED
+
+
 def measure(client: Client, work: Path) -> Column:
     column: Column = {}
     large, copy, own = new_large_file(work), work / "copy", client.name.split()[0]
@@ -139,6 +156,8 @@ def measure(client: Client, work: Path) -> Column:
         if len(lines) != LISTED + 1:
             raise BenchError(f"ls printed {len(lines)} lines")
     if isinstance(client.system, Distribute):
+        if isinstance(client, Dfsctl):
+            column[SYNC] = entries_for_rsync(client.system, client, own, work)
         column[EDIT] = edit_mib(client.system, client, f"{own}/large", large)
         client.system.dfsctl("get", f"dfs://{BUCKET}/{own}/large", copy)
         if not filecmp.cmp(large, copy, shallow=False):
@@ -175,14 +194,14 @@ def report(columns: dict[str, Column], versions: str) -> str:
         return "" if figure is None else f"{figure:,.0f}" if figure >= 100 else f"{figure:.3g}"
 
     rows = [["", *columns], ["---", *["--:"] * len(columns)]]
-    for row in (WRITE, READ, LIST, UNPACK, EDIT, CHANGE):
+    for row in (WRITE, READ, LIST, UNPACK, SYNC, EDIT, CHANGE):
         rows.append([row, *(shown(column.get(row)) for column in columns.values())])
     ratios = [["dfsctl mount", "divided by", "ratio", "target", "met"], ["---", "---", "--:", "---", "---"]]
     for row, other, bound, target in TARGETS:
-        ours, theirs = columns[Dfsctl.name][row], columns[other][row]
+        ours, theirs = columns[Dfsctl.name][row], columns[other][row] if other else 1
         ratio = ours / theirs if ours and theirs else None
         met = ratio is not None and (ratio >= target if bound == "at least" else ratio <= target)
-        ratios.append([row, other, shown(ratio), f"{bound} {target}", "yes" if met else "**no**"])
+        ratios.append([row, other or "", shown(ratio), f"{bound} {target}", "yes" if met else "**no**"])
     tables = ("\n".join(f"| {' | '.join(cells)} |" for cells in table) for table in (rows, ratios))
     return "\n\n".join([f"On {describe_machine()}: {versions}.", *tables])
 
@@ -216,6 +235,7 @@ def main() -> None:
             ours.dfsctl("put", *sorted((work / "listed").iterdir())[start : start + 1000], f"dfs://{BUCKET}/listed/")
         with weed.mounted() as point:
             shutil.copytree(work / "listed", point / "listed", copy_function=shutil.copyfile)
+        fill(work / "synced", SYNCED, 4096)
         fill(work / "small", UNPACKED, 4096)
         long("tar", "-C", work, "-cf", work / "small.tar", "small")
         columns = {}

@@ -14,6 +14,8 @@ use crate::telemetry::FEED_LIVE;
 /// A watcher gives a page at least every 15 s.
 const SILENCE: Duration = Duration::from_secs(20);
 const PAUSE: Duration = Duration::from_secs(1);
+/// While calls read the feed themselves, as for each new file of `tar x`, the watcher would only fetch the echo of each commit.
+const PAUSE_WHILE_READ: Duration = Duration::from_millis(100);
 /// Servers that have no feed, or do not show it to this user, will not change soon.
 const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 
@@ -32,6 +34,9 @@ pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
                     fs.set_feed_live(true);
                     gauge!(FEED_LIVE).set(1.0);
                     has_failed = false;
+                    if fs.has_caught_up_within(PAUSE_WHILE_READ) {
+                        tokio::time::sleep(PAUSE_WHILE_READ).await;
+                    }
                 }
                 continue;
             }

@@ -2,14 +2,15 @@
 
 mod content;
 mod feed;
+mod locks;
 mod upload;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use dfs_client::{
     ChunkCache, Client, Condition, CopyOptions, DfsError, DfsPath, ErrorCode, FileId, FileRef, Listing,
-    Memory, PutOptions, RenamedPrefix, v1,
+    Memory, MovedFolder, Progress, PutOptions, RenamedPrefix, v1,
 };
 
 use self::content::ClusterContent;
@@ -17,7 +18,8 @@ pub(crate) use self::feed::follow;
 use self::upload::ClusterUpload;
 use crate::options::MountOptions;
 use crate::store::{
-    Committed, Content, EditMark, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult, Upload, Usage,
+    Committed, Content, EditMark, FeedPage, Labels, Lease, Mutation, Object, Page, Store, StoreResult,
+    Upload, Usage,
 };
 
 #[derive(Clone)]
@@ -28,6 +30,8 @@ pub(crate) struct Cluster {
     prefix: String,
     /// For chunks that are being sent. Reads have their own, so that idle readers cannot stop a commit.
     upload_memory: Memory,
+    /// The last one that was begun.
+    lease: Arc<Mutex<Option<dfs_client::Lease>>>,
 }
 
 impl Cluster {
@@ -40,6 +44,7 @@ impl Cluster {
             bucket: options.bucket.clone(),
             prefix: options.key_prefix(),
             upload_memory: Memory::new(half),
+            lease: Arc::default(),
         }
     }
 
@@ -87,8 +92,9 @@ impl Store for Cluster {
         Ok(Arc::new(ClusterContent::new(self.clone(), file)))
     }
 
-    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
-        let client = &self.client;
+    async fn mutate(&self, mutation: Mutation<'_>, lease: Option<Lease>) -> StoreResult<Committed> {
+        let fenced = lease.map(|lease| self.client.fenced_by(locks::id_of(lease)));
+        let client = fenced.as_ref().unwrap_or(&self.client);
         let at = |position| Committed { position, ..Committed::default() };
         match mutation {
             Mutation::Put { key, content, labels, if_version, edit } => {
@@ -118,14 +124,15 @@ impl Store for Cluster {
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
             }
-            Mutation::Rename { from, to, if_version, if_to_version, is_edit } => {
+            Mutation::Rename { from, to, if_version, if_to_version, save } => {
                 let condition =
                     Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
                 let (from, to) = (self.path(from), self.path(to));
-                if !is_edit {
+                let Some(save) = save else {
                     return client.rename(&from, &to, condition).await.map(committed_as);
-                }
-                let info = client.rename_as_edit(&from, &to, condition).await?;
+                };
+                let edit = edit_of(EditMark { writer_id: save.writer_id, keeps_attributes: false });
+                let info = client.rename_as_edit(&from, &to, condition, edit, save.attributes).await?;
                 let labels =
                     Some(object_of(info.clone()).labels).filter(|labels| !labels.metadata.is_empty());
                 Ok(Committed { labels, ..committed_as(info) })
@@ -134,6 +141,14 @@ impl Store for Cluster {
                 match client.rename_prefix(&self.path(from), &self.path(to)).await? {
                     RenamedPrefix::Moved(moved) => Ok(at(moved.position)),
                     RenamedPrefix::NotAtomic(reason) => Err(DfsError::new(ErrorCode::Unimplemented, reason)),
+                }
+            }
+            Mutation::MoveFolder { from, to } => {
+                match client.move_folder(&self.path(from), &self.path(to), &Progress::default()).await? {
+                    MovedFolder::Atomic(moved) => Ok(at(moved.position)),
+                    MovedFolder::Paged(moved) => Ok(at(moved.position)),
+                    MovedFolder::Stopped(moved, cause) => Err(stopped(moved.files, &cause)),
+                    MovedFolder::Unsupported(reason) => Err(DfsError::new(ErrorCode::Unimplemented, reason)),
                 }
             }
         }
@@ -165,6 +180,15 @@ impl Store for Cluster {
         let (stored, quota) = (usage.stored.unwrap_or_default(), usage.quota.unwrap_or_default());
         Ok(Usage { bytes: stored.bytes, files: stored.files, max_bytes: quota.bytes, max_files: quota.files })
     }
+}
+
+/// Not the code of the cause, which a caller would take to mean that nothing has moved.
+fn stopped(files: impl std::fmt::Display, cause: &DfsError) -> DfsError {
+    let message = format!(
+        "the folder's rename has stopped after {files} files, and the others have their old names: {}",
+        cause.message
+    );
+    DfsError::new(ErrorCode::Io, message)
 }
 
 fn unless_missing<T>(outcome: StoreResult<T>) -> StoreResult<Option<T>> {

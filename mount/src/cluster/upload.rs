@@ -2,11 +2,12 @@
 
 use async_trait::async_trait;
 use bytes::BytesMut;
-use dfs_client::{Memory, StoredChunk, Writer};
+use dfs_client::{Memory, PutOptions, StoredChunk, Writer};
 
+use super::locks::id_of;
 use super::{committed, put_options};
 use crate::draft::blocking;
-use crate::store::{Committed, EditMark, Labels, StoreResult, Upload};
+use crate::store::{Committed, EditMark, Labels, Lease, StoreResult, Upload};
 
 pub(super) struct ClusterUpload {
     writer: Writer,
@@ -44,9 +45,11 @@ impl Upload for ClusterUpload {
         labels: &Labels,
         if_version: u64,
         edit: Option<EditMark>,
+        lease: Option<Lease>,
     ) -> StoreResult<Committed> {
         let Self { writer, hasher, .. } = *self;
         let hash = hasher.map(|hasher| *hasher.finalize().as_bytes());
-        writer.commit_in_full(hash, &put_options(labels, Some(if_version), edit)).await.map(committed)
+        let options = PutOptions { lease: lease.map(id_of), ..put_options(labels, Some(if_version), edit) };
+        writer.commit_in_full(hash, &options).await.map(committed)
     }
 }

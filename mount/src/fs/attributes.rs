@@ -2,6 +2,7 @@
 //! place. Where the cluster cannot do that, a file is copied onto itself, which moves no content, and a directory gets a new marker.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -103,12 +104,10 @@ impl FileSystem {
                 let creator = state.creator;
                 self.change(number, &mut state, creator, |_| Ok(()))?;
             }
-            match new.kind {
-                // The root's attributes come from the options, and a change lasts as long as the mount.
-                _ if is_removed || number == ROOT || state.draft.is_some() => {}
-                _ if self.set_in_place(number, &path, &mut state, (old, new)).await? => {}
-                Kind::Directory => self.relabel_directory(number, &path, new).await?,
-                Kind::File | Kind::Symlink => self.relabel_file(number, &path, &mut state, new).await?,
+            // The root's attributes come from the options, and a change lasts as long as the mount.
+            let is_stored = !is_removed && number != ROOT && state.draft.is_none();
+            if is_stored && !self.hold_attributes(number, &mut state, old) {
+                self.store_attributes(number, &path, &mut state, (old, new)).await?;
             }
             let mut tree = self.tree();
             tree.inodes.get(number)?.attr = new;
@@ -134,6 +133,20 @@ impl FileSystem {
     pub(super) fn stored_owner(&self, uid: Option<u32>, gid: Option<u32>) -> (Option<u32>, Option<u32>) {
         let stores = |given: Option<u32>| self.has_owners() && given.is_none();
         (uid.filter(|_| stores(self.options.uid)), gid.filter(|_| stores(self.options.gid)))
+    }
+
+    pub(super) async fn store_attributes(
+        &self,
+        number: u64,
+        path: &str,
+        state: &mut FileState,
+        (old, new): (Attr, Attr),
+    ) -> Result<()> {
+        match new.kind {
+            _ if self.set_in_place(number, path, state, (old, new)).await? => Ok(()),
+            Kind::Directory => self.relabel_directory(number, path, new).await,
+            Kind::File | Kind::Symlink => self.relabel_file(number, path, state, new).await,
+        }
     }
 
     /// False: it takes a new version.
@@ -189,6 +202,7 @@ impl FileSystem {
                 };
             }
         };
+        self.has_set_in_place.store(true, Ordering::Relaxed);
         Arc::make_mut(&mut object).labels.metadata.extend(attributes);
         state.replace_metadata(&object);
         let mut tree = self.tree();

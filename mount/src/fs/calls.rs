@@ -16,7 +16,7 @@ use std::time::Instant;
 use dfs_client::{DfsError, ErrorCode};
 
 use super::FileSystem;
-use crate::error::{Errno, Result};
+use crate::error::{Errno, Result, is_revoked};
 use crate::store::{Committed, Mutation, StoreResult};
 
 tokio::task_local! {
@@ -90,8 +90,16 @@ impl FileSystem {
     }
 
     /// Sets `is_unknown` if it fails and may have been applied.
-    async fn try_mutation(&self, mutation: Mutation<'_>, is_unknown: &AtomicBool) -> StoreResult<Committed> {
-        self.store.mutate(mutation).await.inspect_err(|error| {
+    pub(super) async fn try_mutation(
+        &self,
+        mutation: Mutation<'_>,
+        is_unknown: &AtomicBool,
+    ) -> StoreResult<Committed> {
+        let lease = self.tree().locks.fence(&mutation.keys())?;
+        self.store.mutate(mutation, lease).await.inspect_err(|error| {
+            if let Some(lease) = lease.filter(|_| is_revoked(error)) {
+                self.note_revoked(lease);
+            }
             if matches!(error.code, ErrorCode::UnknownOutcome | ErrorCode::Timeout) {
                 is_unknown.store(true, Ordering::Relaxed);
             }

@@ -14,7 +14,7 @@ use super::superseded::superseded;
 use super::{BACKOFF, FileState, FileSystem, timed_out};
 use crate::attr::now_ns;
 use crate::cache::Node;
-use crate::error::{Errno, Result, is_transient};
+use crate::error::{Errno, Result, is_revoked, is_transient};
 use crate::lineage;
 use crate::store::{Committed, Content, Labels, Object, StoreResult};
 use crate::telemetry::COMMITS;
@@ -168,16 +168,23 @@ impl FileSystem {
         let pin = if needs_base { self.pin(&key, state).await? } else { None };
         let stream = state.stream.take();
         let draft = state.draft.as_ref().expect("only drafts are committed");
-        let attempt =
-            Attempt { rewrites, edit: self.edit_mark(state), ..Attempt::of(draft, pin.as_ref(), limit) };
-        match self.send(attempt, stream).await {
-            Err(error) if error.code == ErrorCode::VersionMismatch => {}
+        let (edit, lease) = (self.edit_mark(state), draft.journal.lease);
+        let attempt = Attempt { rewrites, edit, lease, ..Attempt::of(draft, pin.as_ref(), limit) };
+        let revoked = match self.send(attempt, stream).await {
+            Err(error) if error.code == ErrorCode::VersionMismatch => None,
+            Err(error) if lease.is_some() && is_revoked(&error) => lease,
             outcome => return outcome.map(Some),
+        };
+        if let Some(lease) = revoked {
+            self.note_revoked(lease);
         }
         if let Some(own) = self.find_own(attempt).await? {
             return Ok(Some((Committed::found(own), None)));
         }
-        self.resolve_race(number, state).await?;
+        match revoked {
+            Some(_) => self.resolve_revocation(number, state)?,
+            None => self.resolve_race(number, state).await?,
+        }
         Ok(None)
     }
 
@@ -195,7 +202,7 @@ impl FileSystem {
             self.drop_version(replaced, Some(key.clone()));
         }
         state.interim = is_interim.then_some(state.writer);
-        state.is_versioned = committed.is_versioned;
+        (state.is_versioned, state.stored_attr) = (committed.is_versioned, None);
         if std::mem::take(&mut state.has_source_labels) {
             state.made_at = None;
         }

@@ -14,7 +14,7 @@ use crate::store::{Object, StoreResult};
 use crate::telemetry::CONFLICTS;
 use crate::{lineage, path};
 
-/// Ends the commit of a draft that has nothing to save. Only [`FileSystem::resolve_race`] decides that.
+/// Ends the commit of a draft that has nothing to save. Only this module decides that.
 pub(super) fn needless() -> DfsError {
     DfsError::new(ErrorCode::AlreadyExists, "an empty file has lost a race")
 }
@@ -48,14 +48,26 @@ impl FileSystem {
                 return Err(needless());
             }
         }
+        self.divert(number, state, "another writer has changed the file")
+    }
+
+    /// The draft was written under a lease that is revoked, so another mount may hold the lock that guarded it.
+    pub(super) fn resolve_revocation(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+        let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
+        if journal.size == 0 && state.base().map_or(journal.if_version, |base| base.size) == 0 {
+            self.stale(number, &journal.key);
+            return Err(needless());
+        }
+        self.divert(number, state, "the mount has lost its locks since the file was written")
+    }
+
+    fn divert(&self, number: u64, state: &mut FileState, cause: &str) -> StoreResult<()> {
+        let draft = state.draft.as_mut().expect("only drafts are committed");
+        let key = draft.journal.key.clone();
         let (copy, mut labels) = (self.beside(&key), draft.journal.labels.clone());
         lineage::unmark(&mut labels);
-        draft.close(&labels).and_then(|()| draft.retarget(&copy, 0)).map_err(of_spool)?;
-        tracing::warn!(
-            ?key,
-            ?copy,
-            "another writer has changed the file: this content is saved as a conflict copy"
-        );
+        draft.close(&labels).and_then(|()| draft.divert(&copy)).map_err(of_spool)?;
+        tracing::warn!(?key, ?copy, "{cause}: this content is saved as a conflict copy");
         self.follow_copy(number, state, &key, &copy);
         Ok(())
     }
@@ -73,6 +85,9 @@ impl FileSystem {
         state.writers.values_mut().for_each(|writer| writer.has_lost = true);
         let mut tree = self.tree();
         tree.inodes.rename(number, copy, 0);
+        if let Ok(inode) = tree.inodes.get(number) {
+            inode.is_conflict_copy = inode.opens > 0;
+        }
         tree.cache.doubt(key, Instant::now());
         tree.touch_parent(copy);
         self.invalidate(&tree, key);

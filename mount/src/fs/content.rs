@@ -153,13 +153,15 @@ impl FileSystem {
         handle: u64,
         change: impl FnOnce(&mut Draft) -> io::Result<()>,
     ) -> Result<()> {
+        self.check_not_fenced(handle)?;
+        let lease = self.lease_for(number)?;
         take_effect()?;
         let is_new = state.draft.is_none();
         let mut draft = match state.draft.take() {
             Some(draft) => draft,
             None => self.begin_draft(number, state)?,
         };
-        if let Err(error) = change(&mut draft) {
+        if let Err(error) = draft.fence(lease).and_then(|()| change(&mut draft)) {
             if is_new {
                 draft.remove();
             } else {
@@ -167,7 +169,7 @@ impl FileSystem {
             }
             return Err(of_spool(error).into());
         }
-        let (size, cost, time_ns) = (draft.journal.size, draft.cost, now_ns());
+        let (size, lease, cost, time_ns) = (draft.journal.size, draft.journal.lease, draft.cost, now_ns());
         state.has_several_writers = !is_new && (state.has_several_writers || state.writer != handle);
         (state.draft, state.writer) = (Some(draft), handle);
         if let Some(writer) = state.writers.get_mut(&handle) {
@@ -178,7 +180,7 @@ impl FileSystem {
         (inode.attr.size, inode.attr.mtime_ns, inode.attr.ctime_ns) = (size, time_ns, time_ns);
         if !inode.is_removed {
             let backlog = tree.inodes.dirty.entry(number).or_default();
-            backlog.spool_bytes = cost;
+            (backlog.spool_bytes, backlog.lease) = (cost, lease);
             backlog.begun.get_or_insert_with(Instant::now);
         }
         Ok(())
@@ -235,7 +237,8 @@ impl FileSystem {
         let base = state.base.as_deref().cloned();
         let labels =
             attr.label(&base.as_ref().map_or_else(|| labels_by_name(&key), |base| base.labels.clone()));
-        let target = if is_removed { Record::Unlink } else { Record::Target { key, if_version } };
+        let target =
+            if is_removed { Record::Unlink } else { Record::Target { key, if_version, lease: None } };
         let records = [target, Record::Inherit { base, bytes: attr.size, labels }];
         Ok(Draft::create(&self.spool, records).map_err(of_spool)?)
     }

@@ -27,7 +27,10 @@ impl FileSystem {
             let attributes = &BTreeMap::new();
             let is_needless = match &edited {
                 Some(key) => {
-                    match store.mutate(Mutation::SetAttributes { key, attributes, if_version: None }).await {
+                    match store
+                        .mutate(Mutation::SetAttributes { key, attributes, if_version: None }, None)
+                        .await
+                    {
                         Ok(_) => true,
                         Err(error) if needs_new_version(&error) => false,
                         // The level is not known.
@@ -38,7 +41,7 @@ impl FileSystem {
             };
             if is_needless
                 || store
-                    .mutate(Mutation::Drop { object: &object })
+                    .mutate(Mutation::Drop { object: &object }, None)
                     .await
                     .is_err_and(|error| error.code == ErrorCode::PermissionDenied)
             {

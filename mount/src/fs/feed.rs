@@ -60,6 +60,11 @@ impl FileSystem {
         }
     }
 
+    /// Whether a call has read the feed so recently, or is reading it.
+    pub fn has_caught_up_within(&self, time: Duration) -> bool {
+        self.caught_up.try_lock().ok().is_none_or(|begun| begun.is_some_and(|at| at.elapsed() < time))
+    }
+
     /// Reads the feed up to now. Calls that wait together share one request. False: the feed is interrupted.
     pub(super) async fn catch_up(&self) -> bool {
         let asked = Instant::now();
@@ -126,8 +131,10 @@ impl FileSystem {
         let (old, new): (Vec<_>, Vec<_>) =
             command.iter().filter(|change| change.is_rename).partition(|change| change.is_delete);
         let (Some(first), Some(last)) = (old.first(), old.last()) else { return };
-        // This mount's own rename of a folder moves all of its inodes when the response comes.
-        if tree.moves.covers(&first.key) {
+        // This mount's own rename of a folder moves all of its inodes when the response comes. In pages, only the feed
+        // tells the new versions, and how far a move has come that fails.
+        let is_own = tree.moves.covers(&first.key);
+        if is_own && !tree.moves.is_paged(&first.key) {
             return;
         }
         let new = if new.len() == old.len() { new } else { Vec::new() };
@@ -152,7 +159,7 @@ impl FileSystem {
         // Only a folder's rename moves several keys or a marker. The deepest folder that has them all has surely moved.
         let shared = first.key.bytes().zip(last.key.bytes()).take_while(|(one, other)| one == other).count();
         let end = first.key.as_bytes()[..shared].iter().rposition(|byte| *byte == b'/');
-        if let Some(end) = end.filter(|_| old.len() > 1 || first.key.ends_with('/')) {
+        if let Some(end) = end.filter(|_| !is_own && (old.len() > 1 || first.key.ends_with('/'))) {
             let (from, rest) = first.key.split_at(end);
             let to = new.first().and_then(|to| to.key.strip_suffix(rest));
             self.follow_folder(tree, from, to, first.position);

@@ -50,6 +50,10 @@ pub(crate) struct FileState {
     pub(super) made_at: Option<Instant>,
     /// The handle that has made it.
     pub(super) creator: u64,
+    /// Its name and mode are those of a temporary file of rsync.
+    pub(super) is_temporary: bool,
+    /// The attributes that the cluster has, while newer ones wait for a rename.
+    pub(super) stored_attr: Option<Attr>,
     /// It is a copy with the type and the tags of its source.
     pub(super) has_source_labels: bool,
     /// A commit of the draft may have been applied without a response.
@@ -88,7 +92,7 @@ impl FileState {
         self.is_due && (has_changed || self.writers.values().all(|writer| !writer.has_changed))
     }
 
-    fn check_not_lost(&self, handle: u64) -> Result<()> {
+    pub(super) fn check_not_lost(&self, handle: u64) -> Result<()> {
         let has_lost = self.writers.get(&handle).is_some_and(|writer| writer.has_lost);
         if has_lost { Err(Errno(libc::ESTALE)) } else { Ok(()) }
     }
@@ -117,6 +121,7 @@ impl FileSystem {
 
         if writes {
             self.check_writable()?;
+            self.lease_for(number)?;
             self.check_may_write(&path).await?;
             self.notice_rename(number).await;
         }
@@ -169,25 +174,27 @@ impl FileSystem {
             inode.has_stale_pages &= inode.opens > 1;
         }
         if !writes(handle) {
-            return Ok(());
+            return self.check_not_fenced(handle);
         }
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         if state.is_due_for(handle) && is_last.await {
             self.commit(number, &mut state, Patience::Caller).await?;
         }
-        state.check_not_lost(handle)
+        self.check_not_fenced(handle).and(state.check_not_lost(handle))
     }
 
     pub async fn fsync(&self, number: u64, handle: u64) -> Result<()> {
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         self.commit(number, &mut state, Patience::Caller).await?;
-        state.check_not_lost(handle)
+        self.send_attributes(number, &mut state).await?;
+        self.check_not_fenced(handle).and(state.check_not_lost(handle))
     }
 
     /// The end of a handle. No caller waits for it, and the kernel may have forgotten the inode already.
     pub async fn release(&self, number: u64, handle: u64) {
+        self.unlock_handle(number, handle).await;
         let _claim = self.claim(number).await;
         let Ok(mut state) = self.state(number).await else { return };
         if writes(handle) {
@@ -201,6 +208,7 @@ impl FileSystem {
         }
         let (is_last, is_removed) = self.tree().inodes.get(number).map_or((false, false), |inode| {
             inode.opens = inode.opens.saturating_sub(1);
+            inode.is_conflict_copy &= inode.opens > 0;
             (inode.opens == 0, inode.is_removed)
         });
         if is_last && is_removed {

@@ -42,7 +42,7 @@ impl FileSystem {
                 inode.version = 0;
             }
         } else {
-            draft.retarget(&copy, 0).map_err(of_spool)?;
+            draft.divert(&copy).map_err(of_spool)?;
             tracing::warn!(
                 ?key,
                 ?copy,
@@ -63,7 +63,8 @@ impl FileSystem {
         let journal = &draft.journal;
         let object = version_of(&committed, journal.size, &journal.labels);
         let replaced = staged.object.replace(Arc::clone(&object));
-        let target = Record::Target { key: journal.key.clone(), if_version: journal.if_version };
+        let target =
+            Record::Target { key: journal.key.clone(), if_version: journal.if_version, lease: journal.lease };
         let (base, mut labels) = (Some((*object).clone()), journal.labels.clone());
         // The commit of a plain copy would keep the checksums of the old content.
         labels.metadata.retain(|name, _| outlives_content(name));
@@ -128,7 +129,7 @@ impl FileSystem {
             return;
         }
         let delete = Mutation::Delete { key: &key, if_version: object.version };
-        let outcome = self.patiently(|| self.store.mutate(delete)).await;
+        let outcome = self.patiently(|| self.store.mutate(delete, None)).await;
         self.tree().cache.doubt(&key, Instant::now());
         if let Err(error) = outcome {
             tracing::warn!(?key, error = ?error.message, "this fragment is not needed any more, and was not deleted");

@@ -1,6 +1,6 @@
 //! The file system: the calls of the kernel, by inode number, over a [`Store`]. It knows neither FUSE nor the network.
 //!
-//! Locks, in the order in which they are taken: a guard of `moves`, the states of inodes (the lower number first), `tree`. No lock is
+//! Locks, in the order in which they are taken: the turn of `locks`, a guard of `moves`, the states of inodes (the lower number first), `tree`. No lock is
 //! held while the kernel is notified. A call must run to its end: do not drop its future.
 
 mod attributes;
@@ -15,18 +15,21 @@ mod feed;
 mod files;
 mod fragments;
 mod links;
+mod locks;
 mod lookup;
 mod moves;
 mod names;
 mod rename;
+mod rename_folder;
 mod retry;
 mod rights;
 mod send;
 mod superseded;
+mod temporary;
 mod versions;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -34,12 +37,13 @@ use std::time::{Duration, Instant};
 use dfs_client::{DfsError, ErrorCode};
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{Backoff, Entropy as _, OsEntropy};
-use tokio::sync::{Notify, OwnedMutexGuard, Semaphore};
+use tokio::sync::{Notify, OwnedMutexGuard, Semaphore, oneshot};
 
 pub(crate) use self::attributes::AttrChange;
 use self::calls::check_not_interrupted;
 pub(crate) use self::calls::{Ending, finish_interrupted, run_until};
 pub(crate) use self::files::{Access, FileState};
+pub(crate) use self::locks::RENEWAL_INTERVAL;
 pub(crate) use self::names::NewNode;
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::{NameCache, Node, Sighting};
@@ -66,16 +70,20 @@ pub(crate) struct Stat {
     pub is_fresh: bool,
 }
 
-/// A name that the kernel must look up again.
-pub(crate) struct Invalidation {
-    pub parent: u64,
-    pub name: String,
+pub(crate) enum Invalidation {
+    /// The kernel must look it up again.
+    Name { parent: u64, name: String },
+    /// Dropped when those before it are done.
+    Barrier(oneshot::Sender<()>),
 }
 
 struct Tree {
     inodes: Inodes,
     cache: NameCache,
     moves: moves::Moves,
+    locks: locks::Locks,
+    /// Since when inodes may have attributes that wait for a rename. Each counts as a lookup.
+    unsent: BTreeMap<u64, Instant>,
     /// The changes up to here are applied.
     feed_cursor: u64,
 }
@@ -101,6 +109,8 @@ pub(crate) struct FileSystem {
     owner: (u32, u32),
     tree: Mutex<Tree>,
     moves_changed: Notify,
+    locks_changed: Notify,
+    lease_changes: tokio::sync::Mutex<()>,
     /// When the last read of the feed that a call has waited for began.
     caught_up: tokio::sync::Mutex<Option<Instant>>,
     /// By handle.
@@ -117,6 +127,8 @@ pub(crate) struct FileSystem {
     first_writer_id: u128,
     /// When the cluster has last said that its feature level is too low to change attributes in place.
     in_place_refused: Mutex<Option<Instant>>,
+    /// It has done that once, so a rename can carry attributes.
+    has_set_in_place: AtomicBool,
     buffers: Semaphore,
     /// Ends the commits that are under way.
     abandon: Notify,
@@ -143,9 +155,13 @@ impl FileSystem {
                 inodes,
                 cache: NameCache::default(),
                 moves: moves::Moves::default(),
+                locks: locks::Locks::default(),
+                unsent: BTreeMap::new(),
                 feed_cursor: 0,
             }),
             moves_changed: Notify::new(),
+            locks_changed: Notify::new(),
+            lease_changes: tokio::sync::Mutex::default(),
             caught_up: tokio::sync::Mutex::default(),
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
@@ -155,6 +171,7 @@ impl FileSystem {
             next_handle: AtomicU64::new(1),
             first_writer_id: u128::from_le_bytes(OsEntropy.array()),
             in_place_refused: Mutex::default(),
+            has_set_in_place: AtomicBool::new(false),
             buffers: Semaphore::new(CHUNK_BUFFERS),
             abandon: Notify::new(),
             drops_paused: Arc::default(),
@@ -177,6 +194,18 @@ impl FileSystem {
         let usage = usage.or(known.map(|(_, usage)| usage)).unwrap_or_default();
         *lock(&self.usage) = Some((Instant::now(), usage));
         usage
+    }
+
+    /// Until the kernel has forgotten the names that are known to have changed, or for `lifetime`, after which it has anyway.
+    pub async fn wait_for_invalidations(&self, lifetime: Duration) {
+        let (barrier, done) = oneshot::channel();
+        // Kept if the queue is full.
+        let _unsent = self.invalidations.try_send(Invalidation::Barrier(barrier));
+        let _ = tokio::time::timeout(lifetime, done).await;
+    }
+
+    pub fn size(&self, number: u64) -> Option<u64> {
+        self.attr(number).ok().map(|attr| attr.size)
     }
 
     #[cfg(test)]
@@ -261,7 +290,7 @@ impl FileSystem {
     fn invalidate(&self, tree: &Tree, path: &str) {
         let (parent, name) = path::split(path);
         if let Some(parent) = tree.inodes.at(parent) {
-            let _ = self.invalidations.try_send(Invalidation { parent, name: name.to_owned() });
+            let _ = self.invalidations.try_send(Invalidation::Name { parent, name: name.to_owned() });
         }
     }
 

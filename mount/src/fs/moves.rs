@@ -1,6 +1,6 @@
 //! Keeps the rename of a folder apart from the calls that use a path in its two subtrees. Other calls do not wait for it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use super::{FileSystem, Tree};
 use crate::error::{Errno, Result};
@@ -15,12 +15,18 @@ pub(super) struct Moves {
     claims: HashMap<u64, Vec<Location>>,
     /// The old and the new path of each folder.
     folders: HashMap<u64, [String; 2]>,
+    /// Those that take several steps.
+    paged: HashSet<u64>,
     next: u64,
 }
 
 impl Moves {
     pub fn covers(&self, path: &str) -> bool {
         self.folders.values().flatten().any(|folder| path::is_within(path, folder))
+    }
+
+    pub fn is_paged(&self, path: &str) -> bool {
+        self.paged.iter().filter_map(|id| self.folders.get(id)).any(|[from, _]| path::is_within(path, from))
     }
 }
 
@@ -30,12 +36,19 @@ pub(super) struct MoveGuard<'a> {
     id: u64,
 }
 
+impl MoveGuard<'_> {
+    pub fn begin_pages(&self) {
+        self.fs.tree().moves.paged.insert(self.id);
+    }
+}
+
 impl Drop for MoveGuard<'_> {
     fn drop(&mut self) {
         {
             let moves = &mut self.fs.tree().moves;
             moves.claims.remove(&self.id);
             moves.folders.remove(&self.id);
+            moves.paged.remove(&self.id);
         }
         self.fs.moves_changed.notify_waiters();
     }

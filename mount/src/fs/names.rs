@@ -12,6 +12,7 @@ use super::calls::Failure;
 use super::commit::version_of;
 use super::edits::labels_by_name;
 use super::files::WriteHandle;
+use super::temporary::is_temporary;
 use super::{FileState, FileSystem, Stat, check_not_interrupted};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES, now_ns};
 use crate::cache::Node;
@@ -69,6 +70,7 @@ impl FileSystem {
         }
         state.writers.insert(handle, WriteHandle { has_changed: !is_exclusive, ..WriteHandle::default() });
         (state.made_at, state.creator) = (Some(Instant::now()), handle);
+        state.is_temporary = is_exclusive && is_temporary(&path, attr.mode);
         (state.writer, state.interim) = (handle, (!is_permanent).then_some(handle));
         let mut tree = self.tree();
         tree.inodes.get(stat.number)?.opens += 1;

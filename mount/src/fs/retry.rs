@@ -25,12 +25,13 @@ impl FileSystem {
     /// Takes over the drafts of an earlier mount, oldest first. One that was still being written is saved as a fragment, so that
     /// half a file never replaces a whole one.
     pub async fn adopt(&self, drafts: Vec<Draft>) -> StoreResult<()> {
+        self.adopt_leases();
         for mut draft in drafts {
             let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
             if is_taken || !draft.is_whole() {
                 let key = draft.journal.key.clone();
                 let copy = if draft.is_whole() { self.beside(&key) } else { self.fragment_key(&key) };
-                draft.retarget(&copy, 0).map_err(of_spool)?;
+                draft.divert(&copy).map_err(of_spool)?;
                 tracing::warn!(
                     ?key,
                     ?copy,
@@ -45,8 +46,12 @@ impl FileSystem {
             if let Ok(inode) = self.tree().inodes.get(number) {
                 inode.version = journal.if_version;
             }
-            let backlog =
-                Backlog { spool_bytes: draft.cost, retry_at: Some(Instant::now()), ..Backlog::default() };
+            let backlog = Backlog {
+                spool_bytes: draft.cost,
+                lease: journal.lease,
+                retry_at: Some(Instant::now()),
+                ..Backlog::default()
+            };
             self.tree().inodes.dirty.insert(number, backlog);
             if let Ok(mut state) = self.state(number).await {
                 (state.draft, state.is_due, state.is_in_doubt) = (Some(draft), true, true);
@@ -56,16 +61,18 @@ impl FileSystem {
     }
 
     /// Tries the commits again whose backoff has passed. A draft that is being written again waits for its close.
-    /// Also ends the share links that an outage has left.
+    /// Also ends the share links that an outage has left, and sends the attributes that no rename has taken along.
     pub async fn retry_due(&self) {
         self.retry_links().await;
         let now = Instant::now();
+        self.send_due_attributes(now).await;
         self.commit_where(|backlog| backlog.retry_at.is_some_and(|at| at <= now), false).await;
     }
 
-    /// Commits all drafts, unfinished ones as fragments. Returns those that are left after `patience`, synced.
+    /// Commits all drafts, unfinished ones as fragments, and ends the lease. Returns those that are left after `patience`, synced.
     pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
         let start = Instant::now();
+        let _ = tokio::time::timeout(patience, self.send_all_attributes()).await;
         let commits = async {
             loop {
                 self.commit_where(|_| true, true).await;
@@ -82,6 +89,7 @@ impl FileSystem {
             self.abandon.notify_waiters();
             wait = Duration::from_millis(10);
         }
+        self.end_lease().await;
         self.pending()
     }
 

@@ -12,7 +12,9 @@ use super::superseded::may_be_superseded;
 use super::{FileState, FileSystem, timed_out, within};
 use crate::draft::{Draft, Journal};
 use crate::layout;
-use crate::store::{Committed, Content, Edit, EditMark, Labels, Mutation, Object, StoreResult, Upload};
+use crate::store::{
+    Committed, Content, Edit, EditMark, Labels, Lease, Mutation, Object, StoreResult, Upload,
+};
 use crate::telemetry::UPLOADED_BYTES;
 
 /// An upload that runs while the file is written. The spool keeps its bytes too, so dropping it loses nothing.
@@ -31,6 +33,7 @@ pub(super) struct Attempt<'a> {
     pub size: u64,
     pub labels: &'a Labels,
     pub edit: Option<EditMark>,
+    pub lease: Option<Lease>,
     /// Sends all chunks, and keeps none.
     pub rewrites: bool,
     /// For each step.
@@ -49,6 +52,7 @@ impl<'a> Attempt<'a> {
             size: *size,
             labels,
             edit: None,
+            lease: None,
             rewrites: true,
             limit,
         }
@@ -96,12 +100,13 @@ impl FileSystem {
     }
 
     pub(super) async fn send(&self, attempt: Attempt<'_>, stream: Option<Stream>) -> StoreResult<Published> {
-        let Attempt { draft, pin, key, if_version, size, labels, edit: mark, rewrites, limit } = attempt;
+        let Attempt { draft, pin, key, if_version, size, labels, edit: mark, lease, rewrites, limit } =
+            attempt;
         let journal = &draft.journal;
         if let Some(from) = journal.copy_of().filter(|from| from.size == size) {
             match within(
                 limit,
-                self.store.mutate(Mutation::Copy { from, key, labels, if_version, edit: mark }),
+                self.store.mutate(Mutation::Copy { from, key, labels, if_version, edit: mark }, lease),
             )
             .await
             {
@@ -114,7 +119,7 @@ impl FileSystem {
             let content = self.fill(draft, pin, 0, size).await?.freeze();
             let put =
                 Mutation::Put { key, content: &content, labels, if_version: Some(if_version), edit: mark };
-            let committed = within(limit, self.store.mutate(put)).await?;
+            let committed = within(limit, self.store.mutate(put, lease)).await?;
             counter!(UPLOADED_BYTES).increment(size);
             return Ok((committed, Some(content)));
         }
@@ -139,7 +144,7 @@ impl FileSystem {
                 None => self.push(&mut upload, attempt, piece.offset, piece.size).await?,
             }
         }
-        Ok((within(limit, upload.commit(labels, if_version, mark)).await?, None))
+        Ok((within(limit, upload.commit(labels, if_version, mark, lease)).await?, None))
     }
 
     async fn push(

@@ -20,7 +20,7 @@ const OLD_NAME_LASTS: Duration = Duration::from_secs(2);
 /// In an outage, `fstat` gives what is known.
 const REFRESH_LIMIT: Duration = Duration::from_secs(2);
 
-type PinnedVersion = (Arc<Object>, Arc<dyn Content>);
+pub(super) type PinnedVersion = (Arc<Object>, Arc<dyn Content>);
 
 /// An open that got `ESTALE`.
 pub(super) struct StaleOpen {
@@ -44,7 +44,7 @@ impl FileState {
 
     pub(crate) fn replace_base(&mut self, object: Arc<Object>) {
         (self.base, self.pin, self.interim) = (Some(object), None, None);
-        (self.made_at, self.has_source_labels) = (None, false);
+        (self.made_at, self.has_source_labels, self.stored_attr) = (None, false, None);
     }
 
     /// The tags stay, because a listing does not show them.
@@ -206,7 +206,7 @@ impl FileSystem {
     }
 
     /// Takes a version in place, unless that would change bytes under a handle and `is_forced` is false.
-    fn update(
+    pub(super) fn update(
         &self,
         number: u64,
         state: &mut FileState,

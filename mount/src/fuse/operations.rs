@@ -1,5 +1,5 @@
-//! Each request of the kernel as a call of the file system. Locks, extended attributes and hard links are left to the
-//! defaults: the kernel keeps locks by itself, and refuses the other two.
+//! Each request of the kernel as a call of the file system. Extended attributes and hard links are left to the defaults,
+//! which refuse them.
 
 use std::ffi::{OsStr, OsString};
 use std::io;
@@ -10,19 +10,24 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fuser::asynchronous::{
     AsyncFilesystem, AttrResponse, DirEntList, DirEntListBuilder, DirEntPlusList, DirEntPlusListBuilder,
-    EntryResponse, OpenResponse, ReadResponse, RequestContext, Result, SetAttr, StatfsResponse, WriteData,
+    EntryResponse, LockResponse, OpenResponse, ReadResponse, RequestContext, Result, SetAttr, StatfsResponse,
+    WriteData,
 };
 use fuser::{
     CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, Forget, INodeNo, InitFlags,
-    KernelConfig, LockOwner, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, TimeOrNow, WriteFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, TimeOrNow,
+    WriteFlags,
 };
 
 use super::Adapter;
 use super::convert::{BLOCK_BYTES, IO_BYTES, TTL, attr, entry, kind, new_node, opened, text};
 use super::dispatch::{Holdings, Listed};
+use super::locks::{mode_of, type_of};
 use crate::attr::{now_ns, unix_ns};
 use crate::error;
 use crate::fs::{Access, AttrChange, FileSystem, Stat};
+use crate::lock_table::LockOwner::{Flock, Posix};
+use crate::lock_table::{Lock, LockRange};
 
 /// What `statfs` shows as free without a quota.
 const PLENTY: u64 = 1 << 50;
@@ -34,6 +39,14 @@ impl AsyncFilesystem for Adapter {
             [InitFlags::FUSE_ATOMIC_O_TRUNC, InitFlags::FUSE_DO_READDIRPLUS, InitFlags::FUSE_PARALLEL_DIROPS]
         {
             let _ = config.add_capabilities(capability);
+        }
+        for capability in [InitFlags::FUSE_POSIX_LOCKS, InitFlags::FUSE_FLOCK_LOCKS] {
+            if config.add_capabilities(capability).is_err() {
+                tracing::warn!(
+                    ?capability,
+                    "the kernel keeps these locks itself: they exclude only programs of this mount"
+                );
+            }
         }
         let _ = config.set_max_write(1 << 20);
         // Releases are background requests, and wait for commits. A few must not stop all read-ahead.
@@ -247,13 +260,16 @@ impl AsyncFilesystem for Adapter {
         &self,
         context: &RequestContext,
         ino: INodeNo,
-        _: FileHandle,
+        handle: FileHandle,
         offset: u64,
         size: u32,
         _: OpenFlags,
         _: Option<LockOwner>,
     ) -> Result<ReadResponse> {
-        let call = move |fs: Arc<FileSystem>| async move { fs.read(ino.0, offset, size.into()).await };
+        let call = move |fs: Arc<FileSystem>| async move {
+            fs.check_not_fenced(handle.0)?;
+            fs.read(ino.0, offset, size.into()).await
+        };
         Ok(ReadResponse::new(self.run(context, "read", call).await?))
     }
 
@@ -283,7 +299,12 @@ impl AsyncFilesystem for Adapter {
                 fs.write(ino.0, handle.0, offset, &data).await
             }
         };
-        self.run_change(context, "write", call).await.map(|()| length)
+        self.run_change(context, "write", call).await?;
+        // The kernel has appended at the size from before a lock, and so has these bytes in the wrong page.
+        if appends && self.fs.size(ino.0) != Some(offset + u64::from(length)) {
+            drop(self.drop_pages(ino.0));
+        }
+        Ok(length)
     }
 
     async fn flush(
@@ -291,11 +312,72 @@ impl AsyncFilesystem for Adapter {
         context: &RequestContext,
         ino: INodeNo,
         handle: FileHandle,
-        _: LockOwner,
+        owner: LockOwner,
     ) -> Result<()> {
         let (callers, thread) = (Arc::clone(&self.callers), context.pid());
         let is_last = async move { callers.is_last_close(ino.0, handle.0, thread).await };
-        self.run(context, "flush", move |fs| async move { fs.flush(ino.0, handle.0, is_last).await }).await
+        let call = move |fs: Arc<FileSystem>| async move {
+            let flushed = fs.flush(ino.0, handle.0, is_last).await;
+            // Any `close` ends the ranges of its process.
+            flushed.and(fs.unlock(ino.0, handle.0, LockRange::whole(Posix(owner.0))).await)
+        };
+        self.run(context, "flush", call).await
+    }
+
+    async fn getlk(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        first: u64,
+        last: u64,
+        lock_type: LockType,
+    ) -> Result<Option<LockResponse>> {
+        let (range, mode) =
+            (LockRange { owner: Posix(owner.0), first, last }, mode_of(lock_type).ok_or(Errno::EINVAL)?);
+        let wanted = Lock { range, mode, handle: handle.0, pid: 0 };
+        let held = self
+            .run(context, "test_lock", move |fs| async move { fs.test_lock(ino.0, wanted).await })
+            .await?;
+        Ok(held
+            .map(|held| LockResponse::new(held.range.first, held.range.last, type_of(held.mode), held.pid)))
+    }
+
+    async fn setlk(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        first: u64,
+        last: u64,
+        lock_type: LockType,
+        pid: u32,
+        non_blocking: bool,
+    ) -> Result<()> {
+        let range = LockRange { owner: Posix(owner.0), first, last };
+        self.set_lock(context, (ino.0, handle.0, pid), range, lock_type, non_blocking).await
+    }
+
+    async fn flock(
+        &self,
+        context: &RequestContext,
+        ino: INodeNo,
+        handle: FileHandle,
+        owner: LockOwner,
+        lock_type: LockType,
+        pid: u32,
+        non_blocking: bool,
+    ) -> Result<()> {
+        self.set_lock(
+            context,
+            (ino.0, handle.0, pid),
+            LockRange::whole(Flock(owner.0)),
+            lock_type,
+            non_blocking,
+        )
+        .await
     }
 
     async fn fsync(&self, context: &RequestContext, ino: INodeNo, handle: FileHandle, _: bool) -> Result<()> {

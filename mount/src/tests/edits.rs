@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use super::{Model, Mounted, NEW};
-use crate::fs::{Access, AttrChange};
+use super::{LONG, Model, Mounted, NEW, Open};
+use crate::fs::{Access, AttrChange, NewNode};
 use crate::inodes::ROOT;
 use crate::store::Labels;
 
@@ -119,4 +119,65 @@ async fn a_reader_goes_on_while_the_writer_syncs_again() {
         tokio::task::yield_now().await;
     }
     assert_eq!(reader.read(opened).await, b"one");
+}
+
+/// As rsync leaves it before the rename. Returns its inode.
+async fn temporary_file(mount: &Mounted, name: &str) -> u64 {
+    // rsync has done that to the folder, which tells the feature level.
+    mount.fs.setattr(mount.find("other").await.unwrap(), 0, TOUCH).await.unwrap();
+    let (stat, handle) = mount.fs.create(ROOT, name, NewNode { mode: 0o600, ..NEW }, true).await.unwrap();
+    let file = Open(stat.number, handle);
+    mount.write(file, 0, b"new").await;
+    mount.close(file).await.unwrap();
+    for change in [TOUCH, AttrChange { mode: Some(0o640), ..CHMOD }] {
+        mount.fs.setattr(file.0, 0, change).await.unwrap();
+    }
+    file.0
+}
+
+async fn has_attributes_of_rsync(mount: &Mounted, path: &str) -> bool {
+    mount.follow();
+    let attr = mount.fs.getattr(mount.find(path).await.unwrap()).await.unwrap().attr;
+    (attr.mode, attr.mtime_ns) == (0o640, 7_000_000_000)
+}
+
+#[tokio::test]
+async fn the_rename_of_rsync_carries_mode_and_mtime() {
+    for loses_response in [false, true] {
+        let (model, mount) = site(&["other"]).await;
+        let before = model.state().position;
+        temporary_file(&mount, ".page.a1B2c3").await;
+        assert!(has_attributes_of_rsync(&mount, ".page.a1B2c3").await);
+        assert_eq!(model.state().position - before, 3, "the first touch, the creation and the content");
+        model.state().loses_response = loses_response;
+        mount.fs.rename((ROOT, ".page.a1B2c3"), (ROOT, "page"), true).await.unwrap();
+        let after = model.state().position;
+        mount.fs.drain(LONG).await;
+        assert_eq!(model.state().position, after);
+        assert!(has_attributes_of_rsync(&Mounted::new(&model).await, "page").await);
+    }
+}
+
+#[tokio::test]
+async fn attributes_that_wait_for_a_rename_arrive_without_one() {
+    for way in ["drain", "fsync", "another folder", "another name", "no edit"] {
+        let (model, mount) = site(&["other", "d/other"]).await;
+        let mut name = if way == "another name" { ".netrc" } else { ".page.a1B2c3" };
+        let number = temporary_file(&mount, name).await;
+        match way {
+            "drain" => assert_eq!(mount.fs.drain(LONG).await, []),
+            "fsync" => mount.fs.fsync(number, 0).await.unwrap(),
+            "another folder" => {
+                mount.fs.rename((ROOT, name), (mount.find("d").await.unwrap(), "page"), true).await.unwrap();
+                name = "d/page";
+            }
+            "no edit" => {
+                model.state().has_level_11 = false;
+                mount.fs.rename((ROOT, name), (ROOT, "page"), true).await.unwrap();
+                name = "page";
+            }
+            _ => {}
+        }
+        assert!(has_attributes_of_rsync(&Mounted::new(&model).await, name).await, "{way}");
+    }
 }

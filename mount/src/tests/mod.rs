@@ -5,8 +5,12 @@ mod failures;
 mod files;
 mod fragments;
 mod interrupts;
+mod large_moves;
+mod leases;
 mod links;
+mod locks;
 mod model;
+mod model_locks;
 mod moves;
 mod names;
 mod random;
@@ -29,6 +33,17 @@ use crate::store::Store;
 
 const NEW: NewNode = NewNode { mode: 0o644, uid: 1000, gid: 1000 };
 const LONG: Duration = Duration::from_secs(3600);
+
+/// Draws numbers below a bound.
+pub(crate) fn seeded(seed: u64) -> impl FnMut(usize) -> usize {
+    let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    move |bound| {
+        random ^= random << 13;
+        random ^= random >> 7;
+        random ^= random << 17;
+        (random % bound as u64) as usize
+    }
+}
 
 struct Mounted {
     fs: FileSystem,

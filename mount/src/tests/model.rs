@@ -8,9 +8,10 @@ use bytes::{Bytes, BytesMut};
 use dfs_client::{DfsError, ErrorCode};
 use tokio::sync::oneshot;
 
+use super::model_locks::ModelLocks;
 use crate::store::{
-    Change, Committed, Content, Edit, EditMark, FeedPage, Labels, Mutation, Object, Page, Store, StoreResult,
-    Upload, Usage,
+    Change, Committed, Content, Edit, EditMark, FeedPage, Labels, Lease, Mutation, Object, Page, Store,
+    StoreResult, Upload, Usage,
 };
 
 const PAGE: usize = 3;
@@ -27,7 +28,10 @@ pub struct State {
     /// The chunks of each version that is kept.
     pub versions: BTreeMap<u64, Vec<Bytes>>,
     feed: Vec<Change>,
-    position: u64,
+    pub position: u64,
+    pub locks: ModelLocks,
+    /// Each request for a lease or a lock fails with this.
+    pub lock_refusal: Option<ErrorCode>,
     /// A version is dropped when it is replaced or deleted.
     pub lacks_trash: bool,
     /// Attributes change in place, and edits inherit.
@@ -59,6 +63,8 @@ pub enum Request {
     Mutate,
     Push,
     EndLinks,
+    /// The second half of a folder that moves in pages.
+    LastPages,
 }
 
 impl Model {
@@ -126,6 +132,18 @@ impl Model {
         } else {
             Ok(committed)
         }
+    }
+
+    /// A page is one key.
+    async fn move_in_pages(&self, from: &str, to: &str) -> StoreResult<Committed> {
+        let (keys, mut last) = (self.state().under(&format!("{from}/")), Committed::default());
+        for (index, key) in keys.iter().enumerate() {
+            if index == keys.len() / 2 {
+                self.arrive(Request::LastPages).await;
+            }
+            last = self.change(|state| state.rename(key, &key.replacen(from, to, 1)))?;
+        }
+        Ok(last)
     }
 
     fn pinned(&self, version: u64) -> Arc<dyn Content> {
@@ -199,6 +217,7 @@ impl State {
     }
 
     fn rename(&mut self, from: &str, to: &str) -> StoreResult<Committed> {
+        self.locks.rename(from, to);
         let mut object = self.take(from)?;
         // The model has one content for each version number, which is enough for one file that is no marker.
         if self.has_versioning && object.size > 0 {
@@ -256,22 +275,31 @@ impl State {
             Mutation::Delete { key, if_version } => {
                 self.check(key, Some(if_version))?;
                 self.take(key)?;
+                self.locks.end(key);
             }
             Mutation::Drop { object } => {
                 assert!(self.current.values().all(|current| current.version != object.version));
                 self.versions.remove(&object.version);
             }
-            Mutation::Rename { from, to, if_version, if_to_version, is_edit } => {
+            Mutation::Rename { from, to, if_version, if_to_version, save } => {
                 if !self.current.contains_key(from) {
                     return fail(ErrorCode::NotFound);
                 }
                 self.check(from, Some(if_version))?;
                 self.check(to, Some(if_to_version))?;
-                let labels = self.inherit(to, &self.current[from].labels, is_edit.then(EditMark::default));
+                let mut labels =
+                    self.inherit(to, &self.current[from].labels, save.map(|_| EditMark::default()));
+                if let Some(save) = save.filter(|save| !save.attributes.is_empty()) {
+                    if !self.has_level_11 {
+                        return fail(ErrorCode::Unimplemented);
+                    }
+                    labels.metadata.extend(save.attributes.clone());
+                }
                 let committed = self.rename(from, to)?;
                 self.current.get_mut(to).unwrap().labels = labels.clone();
                 return Ok(Committed { labels: Some(labels), ..committed });
             }
+            Mutation::MoveFolder { .. } => return fail(ErrorCode::Unimplemented),
             Mutation::RenameFolder { from, to } => {
                 let (keys, marker) = (self.under(&format!("{from}/")), format!("{to}/"));
                 if keys.len() > MAX_FOLDER_KEYS {
@@ -322,8 +350,13 @@ impl Store for Model {
         Ok(self.pinned(object.version))
     }
 
-    async fn mutate(&self, mutation: Mutation<'_>) -> StoreResult<Committed> {
+    async fn mutate(&self, mutation: Mutation<'_>, lease: Option<Lease>) -> StoreResult<Committed> {
         self.arrive(Request::Mutate).await;
+        self.state().locks.check(lease)?;
+        let has_level_11 = self.state().has_level_11;
+        if let (Mutation::MoveFolder { from, to }, true) = (mutation, has_level_11) {
+            return self.move_in_pages(from, to).await;
+        }
         self.change(|state| state.apply(mutation))
     }
 
@@ -399,12 +432,14 @@ impl Upload for Pushed {
         labels: &Labels,
         if_version: u64,
         edit: Option<EditMark>,
+        lease: Option<Lease>,
     ) -> StoreResult<Committed> {
+        self.model.state().locks.check(lease)?;
         let labels = &self.model.state().inherit(&self.key, labels, edit);
         self.model.change(|state| state.put(&self.key, self.chunks.clone(), labels, Some(if_version)))
     }
 }
 
-fn fail<T>(code: ErrorCode) -> StoreResult<T> {
+pub fn fail<T>(code: ErrorCode) -> StoreResult<T> {
     Err(DfsError::new(code, code.as_str()))
 }

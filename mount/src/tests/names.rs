@@ -2,7 +2,7 @@
 
 use super::{Model, Mounted, NEW};
 use crate::error::Errno;
-use crate::fs::Access;
+use crate::fs::{Access, Invalidation};
 use crate::inodes::ROOT;
 use crate::store::Labels;
 
@@ -36,7 +36,7 @@ async fn the_feed_shows_changes_of_others_and_ignores_our_own() {
 
     mount.follow();
     let told = mount.invalidations.try_recv().unwrap();
-    assert_eq!((told.parent, told.name.as_str()), (directory, "own"));
+    assert!(matches!(told, Invalidation::Name { parent, name } if parent == directory && name == "own"));
     assert_eq!(mount.names("d").await, ["new", "own"]);
     assert_eq!(mount.fs.lookup(directory, "own").await.unwrap().attr.size, 2);
 }

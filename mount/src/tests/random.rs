@@ -1,6 +1,6 @@
 //! Seeded writes, truncations, commits and restarts on one file, compared with a vector of bytes.
 
-use super::{Model, Mounted};
+use super::{Model, Mounted, seeded};
 use crate::fs::{Access, AttrChange};
 
 const MAX_BYTES: usize = 100_000;
@@ -8,13 +8,7 @@ const MAX_BYTES: usize = 100_000;
 #[tokio::test]
 async fn a_file_is_what_was_written_to_it() {
     for seed in 1..=8u64 {
-        let mut random = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut below = |bound: usize| {
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
-            (random % bound as u64) as usize
-        };
+        let mut below = seeded(seed);
         let model = Model::new();
         let mut mount = Mounted::with(&model, |options| options.spool_bytes = 60_000).await;
         let (mut file, mut expected) = (mount.create("f", false).await.unwrap(), Vec::new());

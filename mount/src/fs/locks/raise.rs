@@ -1,0 +1,243 @@
+//! Takes the lock of a file in the cluster, and then brings the inode to what the last holder has left.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use dfs_client::{DfsError, ErrorCode};
+use futures::TryFutureExt as _;
+
+use super::calls::TAKEN;
+use super::{ClusterLock, GUARDED_SUFFIXES, Reach, Turn};
+use crate::draft::Draft;
+use crate::error::{Errno, Result, is_revoked, is_transient, of_spool, revoked};
+use crate::fs::commit::Patience;
+use crate::fs::{FileState, FileSystem, Tree};
+use crate::path;
+use crate::store::{LockMode, Object, StoreResult};
+
+/// So long a refusal stands for its directory. Each is a line in the audit log.
+const REFUSAL_LIFETIME: Duration = Duration::from_secs(10);
+/// An attempt is repeated if the file was renamed under it, or the lease had been revoked.
+const ATTEMPTS: usize = 4;
+
+/// The mount may not write there, or the cluster is below feature level 11.
+pub(super) fn is_refusal(error: &DfsError) -> bool {
+    matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unimplemented)
+}
+
+fn errno_of(error: DfsError) -> Errno {
+    match Errno::from(error) {
+        Errno(libc::EFBIG) => Errno(libc::ENOLCK),
+        errno => errno,
+    }
+}
+
+impl FileSystem {
+    /// Gives the inode at least this mode in the cluster, if the cluster keeps its locks.
+    pub(super) async fn raise(&self, turn: &Turn<'_>, mode: LockMode) -> Result<()> {
+        for _ in 0..ATTEMPTS {
+            let (reach, is_locked) = turn.with(|file| (file.reach, file.table.mode().is_some()));
+            match reach {
+                Reach::Cluster(held) if held.at_least >= Some(mode) => return Ok(()),
+                Reach::Cluster(held) if held.at_least.is_some() => return self.upgrade(turn, held).await,
+                Reach::Cluster(_) => self.lower(turn).await?,
+                Reach::Mount if is_locked => return Ok(()),
+                Reach::Mount | Reach::Nothing => {}
+            }
+            if self.take_first(turn, mode).await? {
+                return Ok(());
+            }
+        }
+        Err(TAKEN)
+    }
+
+    pub(super) fn may_lock_in_cluster(&self, tree: &Tree, path: &str) -> bool {
+        let refused = tree.locks.refusals.get(path::split(path).0);
+        !self.options.read_only && refused.is_none_or(|at| at.elapsed() >= REFUSAL_LIFETIME)
+    }
+
+    /// False: try again.
+    async fn take_first(&self, turn: &Turn<'_>, mode: LockMode) -> Result<bool> {
+        self.commit_before_lock(turn.number).await?;
+        let _claim = self.claim(turn.number).await;
+        let Some(path) = self.tree().inodes.live_path(turn.number).map(str::to_owned) else {
+            turn.with(|file| file.reach = Reach::Mount);
+            return Ok(true);
+        };
+        let asks = self.may_lock_in_cluster(&self.tree(), &path);
+        match if asks { self.request_first(turn, &path, mode).await.map(Some) } else { Ok(None) } {
+            Ok(Some(true)) => {}
+            Ok(Some(false)) => return Err(TAKEN),
+            Ok(None) => turn.with(|file| file.reach = Reach::Mount),
+            Err(error) if is_revoked(&error) => return Ok(false),
+            Err(error) if is_refusal(&error) => self.note_refusal(turn, &path, &error),
+            Err(error) => return Err(errno_of(error)),
+        }
+        let is_there = self.refresh_locked(turn, &path).await;
+        if is_there != Ok(true) {
+            // The lock stands for nothing yet. The next attempt or `tend_locks` ends it.
+            turn.with(|file| {
+                if let Reach::Cluster(held) = &mut file.reach {
+                    held.at_least = None;
+                }
+            });
+        }
+        is_there
+    }
+
+    async fn request_first(&self, turn: &Turn<'_>, path: &str, mode: LockMode) -> StoreResult<bool> {
+        let lease = self.lease(path).await?;
+        let id = self.tree().locks.new_id();
+        self.request(turn, path, ClusterLock { lease, id, at_least: None, at_most: mode }, mode).await
+    }
+
+    /// No refresh: only a writer without a lock can have changed the file, and that must end in a conflict.
+    async fn upgrade(&self, turn: &Turn<'_>, held: ClusterLock) -> Result<()> {
+        let _claim = self.claim(turn.number).await;
+        let Some(path) = self.tree().inodes.live_path(turn.number).map(str::to_owned) else { return Ok(()) };
+        if !self.request(turn, &path, held, LockMode::Exclusive).await.map_err(errno_of)? {
+            return Err(TAKEN);
+        }
+        let mut tree = self.tree();
+        let own = tree.inodes.get(turn.number)?.version;
+        if tree
+            .inodes
+            .at(&path)
+            .is_none_or(|other| tree.inodes.get(other).is_ok_and(|inode| inode.version == own))
+        {
+            self.reattach(&mut tree, turn.number, &path);
+        }
+        // A lookup that was under way at the first lock may have renewed the kernel's entry for another inode.
+        self.invalidate(&tree, &path);
+        Ok(())
+    }
+
+    /// Asks for a higher mode, and notes the outcome in the inode's reach.
+    async fn request(
+        &self,
+        turn: &Turn<'_>,
+        path: &str,
+        held: ClusterLock,
+        mode: LockMode,
+    ) -> StoreResult<bool> {
+        let asked = ClusterLock { at_most: mode, ..held };
+        self.note_reach(turn, held.lease, Some(asked));
+        // A request without a response may still be granted after a later one was refused.
+        let is_in_doubt = AtomicBool::new(false);
+        let note_doubt = |error: &DfsError| _ = is_in_doubt.fetch_or(is_transient(error), Ordering::Relaxed);
+        let outcome =
+            self.patiently(|| self.store.lock(held.lease, held.id, path, mode).inspect_err(note_doubt)).await;
+        match &outcome {
+            Ok(true) => {
+                self.note_reach(turn, held.lease, Some(ClusterLock { at_least: Some(mode), ..asked }))
+            }
+            Err(error) if is_revoked(error) => self.note_revoked(held.lease),
+            Err(error) if is_transient(error) => {}
+            _ if is_in_doubt.load(Ordering::Relaxed) => {}
+            _ => self.note_reach(turn, held.lease, Some(held).filter(|held| held.at_least.is_some())),
+        }
+        // A revocation that came in between has not seen this lock.
+        if self.tree().locks.lease == Some(held.lease) { outcome } else { Err(revoked()) }
+    }
+
+    fn note_refusal(&self, turn: &Turn<'_>, path: &str, error: &DfsError) {
+        let locks = &mut self.tree().locks;
+        locks.file(turn.number).reach = Reach::Mount;
+        locks.refusals.retain(|_, at| at.elapsed() < REFUSAL_LIFETIME);
+        locks.refusals.insert(path::split(path).0.to_owned(), Instant::now());
+        if !std::mem::replace(&mut locks.has_logged_refusal, true) {
+            tracing::warn!(
+                key = ?path, cause = ?error.message,
+                "this lock excludes only programs of this mount: locks between mounts need the right to write, and feature level 11"
+            );
+        }
+    }
+
+    /// What was written under an earlier lease must not show under this lock, unless the cluster still takes it. And a file
+    /// that was only created needs its key, or its lock would not follow a rename of its folder.
+    async fn commit_before_lock(&self, number: u64) -> Result<()> {
+        let drafts = self.tree().guarded_drafts(number);
+        for guarded in drafts {
+            let _claim = self.claim(guarded).await;
+            let Ok(mut state) = self.state(guarded).await else { continue };
+            let Some(Draft { journal, .. }) = &state.draft else { continue };
+            let is_created = guarded == number && journal.if_version == 0 && journal.size == 0;
+            if is_created || (journal.lease.is_some() && journal.lease != self.tree().locks.lease) {
+                self.commit(guarded, &mut state, Patience::Caller).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings the names and the inode up to now. False: the file has another name than the one that was locked.
+    async fn refresh_locked(&self, turn: &Turn<'_>, path: &str) -> Result<bool> {
+        let number = turn.number;
+        if !self.catch_up().await {
+            let mut tree = self.tree();
+            tree.cache.clear();
+            for suffix in GUARDED_SUFFIXES {
+                self.invalidate(&tree, &format!("{path}{suffix}"));
+            }
+        }
+        let mut state = self.state(number).await?;
+        if self.tree().inodes.live_path(number) != Some(path) {
+            return Ok(false);
+        }
+        let position = self.tree().cache.position;
+        let Some((object, content)) = self.patiently(|| self.store.open(path)).await? else {
+            return Ok(true);
+        };
+        let found = (Arc::new(object), content);
+        self.rebase_empty_draft(number, &mut state, &found.0)?;
+        let is_current = match &state.draft {
+            Some(draft) => draft.journal.if_version == found.0.version,
+            None => self.update(number, &mut state, &found, position, true)?,
+        };
+        let mut tree = self.tree();
+        let has_stale_pages = tree.inodes.get(number)?.has_stale_pages;
+        tree.locks.file(number).has_stale_pages |= has_stale_pages;
+        if is_current {
+            self.reattach(&mut tree, number, path);
+        }
+        Ok(true)
+    }
+
+    /// A program creates or truncates a file as it opens it, and then waits for the lock. That is no race with the holder.
+    fn rebase_empty_draft(&self, number: u64, state: &mut FileState, current: &Arc<Object>) -> Result<()> {
+        let truncates = state.base().is_some_and(|base| base.size > 0);
+        let Some(draft) = state.draft.as_mut().filter(|draft| {
+            draft.journal.size == 0
+                && !draft.journal.is_closed()
+                && draft.journal.if_version != current.version
+        }) else {
+            return Ok(());
+        };
+        if !truncates {
+            self.discard(number, state);
+            return Ok(());
+        }
+        let key = draft.journal.key.clone();
+        draft.retarget(&key, current.version).map_err(of_spool)?;
+        state.replace_base(Arc::clone(current));
+        let mut tree = self.tree();
+        let inode = tree.inodes.get(number)?;
+        (inode.file_id, inode.version) = (current.file_id.clone(), current.version);
+        Ok(())
+    }
+
+    /// The path leads to the locked inode again. Programs compare the two numbers to see whether they have locked the right file,
+    /// and SQLite refuses to write if they differ.
+    fn reattach(&self, tree: &mut Tree, number: u64, path: &str) {
+        let other = tree.inodes.at(path);
+        if other == Some(number) || other.is_some_and(|other| tree.inodes.dirty.contains_key(&other)) {
+            return;
+        }
+        if let Some(position) =
+            tree.inodes.get(number).ok().filter(|inode| inode.path == path).map(|inode| inode.position)
+        {
+            tree.inodes.rename(number, path, position);
+            self.invalidate(tree, path);
+        }
+    }
+}
