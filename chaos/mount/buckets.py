@@ -51,6 +51,23 @@ def erasure(case):
         dfsctl_json("dev", "start", node)
 
 
+def chmod_keeps_content(case):
+    """The new attributes are sealed into a version whose chunks are stripes, and whose keys were wrapped again."""
+    dfsctl_json("bucket set", case.bucket, "--erasure", "2+1", "--versioning", "on")
+    mount, contents = case.mount("mount"), {"inline": b"small", "coded": case.draw.randbytes(5 * MIB)}
+    for name, content in contents.items():
+        (mount.path / name).write_bytes(content)
+    until("the stripes", lambda: dfsctl_json("stat", f"{case.source}/coded")["worst_chunk"]["erasure"] == "2+1")
+    for mode in [0o600, 0o755]:
+        for name in contents:
+            (mount.path / name).chmod(mode)
+        dfsctl_json("key rotate")
+        mount.remount()
+        for name, content in contents.items():
+            assert (mount.path / name).stat().st_mode & 0o777 == mode
+            assert (mount.path / name).read_bytes() == content and history(case, name) == [content]
+
+
 def history(case, key):
     """The content of each version, oldest first. None is a delete marker."""
     address = f"{case.source}/{key}"

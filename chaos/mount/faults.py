@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 from helpers import dfsctl_json
-from mount_cases import DIES_WITH_US, MIB, PATIENCE, ROUNDS, SEED, config_with, fails_with, main, until
+from mount_cases import DIES_WITH_US, MIB, PATIENCE, ROUNDS, SEED, config_with, fails_with, find_leader, main, until
 
 MEMBERS = ["m1", "m2", "m3"]
 WRITERS = 3
@@ -149,10 +149,7 @@ def kill_under_load(case, victim):
 
 
 def kill_leader(case):
-    def leader():
-        return next(member["name"] for member in dfsctl_json("cluster", "status")["members"] if member["leader"])
-
-    kill_under_load(case, leader)
+    kill_under_load(case, lambda: find_leader()[0])
 
 
 def kill_node(case):

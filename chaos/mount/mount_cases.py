@@ -208,6 +208,22 @@ def config_with(key_file):
     return key_file.with_suffix(".toml")
 
 
+def find_leader():
+    """The name and the process id."""
+    name = next(member["name"] for member in dfsctl_json("cluster status")["members"] if member["leader"])
+    return name, next(server["pid"] for server in dfsctl_json("dev status")["servers"] if server["id"] == name)
+
+
+@contextlib.contextmanager
+def without_member(name, pid):
+    """Kills it without the delay of a command, and starts it again after the block."""
+    os.kill(pid, signal.SIGKILL)
+    try:
+        yield
+    finally:
+        dfsctl_json("dev start", name)
+
+
 def run_case(action, folder):
     """Returns an exit code."""
     name, start = action.__name__, time.monotonic()

@@ -7,7 +7,7 @@ import sqlite3
 import sys
 from pathlib import Path
 
-from helpers import run
+from helpers import dfsctl_json, run
 from mount_cases import FILES, assert_equal, main, make_tree
 
 
@@ -40,6 +40,24 @@ def rsync(case, mount):
     again = [line for line in run(*command).decode().splitlines() if not line.startswith(".d..t......")]
     assert not again, f"the second run changed {again[:8]}"
     assert_equal(mount.path / "copy", source)
+
+
+def rsync_log_entries(case):
+    """Other entries, such as those of the cluster's clock, are few beside so many files."""
+    files, top = 200, case.mount("mount").path
+    Path("source").mkdir()
+    for number in range(files):
+        Path("source", str(number)).write_bytes(case.draw.randbytes(3000))
+        os.utime(Path("source", str(number)), (0, 10**9))
+
+    def applied():
+        return max(member["applied_index"] for member in dfsctl_json("cluster status")["members"])
+
+    before = applied()
+    run("rsync", "-a", "source", top)
+    entries = (applied() - before) / files
+    print(f"          {entries:.2f} log entries a file")
+    assert entries <= 3.2
 
 
 def tar(case, mount):
@@ -120,4 +138,4 @@ def as_writer(program):
 PROGRAMS = [git, rsync, tar, venv, sqlite, ffmpeg]
 
 if __name__ == "__main__":
-    main(*map(as_owner, PROGRAMS), *map(as_writer, PROGRAMS))
+    main(*map(as_owner, PROGRAMS), *map(as_writer, PROGRAMS), rsync_log_entries)

@@ -4,9 +4,9 @@ The cases are in `promised/`. None depends on how fast the machine is: a pause c
 """
 
 from mount_cases import main
-from promised import command, commits, costs, labels, names, readers, waits
+from promised import command, commits, costs, labels, locks, names, readers, waits
 
 if __name__ == "__main__":
     # Those of `waits` freeze the nodes, which the cluster may remember for a while.
-    modules = [commits, readers, names, labels, costs, command, waits]
+    modules = [commits, readers, names, locks, labels, costs, command, waits]
     main(*[case for module in modules for case in module.CASES], beside=[readers.open_log_is_followed])

@@ -24,6 +24,7 @@ CALLS = 15 * ROUNDS
 HANDLED = [signal.SIGHUP, signal.SIGALRM, signal.SIGUSR1]
 STOPS = [signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT, signal.SIGKILL]
 LOCAL, WHOLE = Path("local"), Path("whole")
+LOCKS = {"flock": fcntl.flock, "lockf": fcntl.lockf}
 OPEN_FLAGS = {"rewrite": os.O_TRUNC, "append": os.O_APPEND, "edit": 0}
 
 
@@ -42,7 +43,10 @@ class Worker:
     def run(self):
         with open(f"{self.home}.log", "a", buffering=1) as self.log:
             calls = [self.write] * 5 + [self.read] * 2 + [self.rename_file, self.rename_folder]
-            calls += [self.unlink, self.mkdir, self.chmod, self.truncate, self.count]
+            calls += [self.unlink, self.mkdir, self.chmod, self.truncate, self.count, self.look]
+            # The workers begin together, so here they contend.
+            for call in self.draw.choices([self.count, self.count, self.look], k=6):
+                call(self.draw.choice(self.mounts))
             for _ in range(CALLS):
                 call = self.draw.choice(calls) if self.files() else self.write
                 call(self.draw.choice(self.mounts))
@@ -103,15 +107,27 @@ class Worker:
         self.both(top, os.rename, folder, target)
         return path and target / path.name
 
-    def count(self, _top):
-        """All workers share this file. Locks hold within one mount."""
-        for root in [LOCAL, self.mounts[0]]:
-            self.say(root, "count")
-            with (root / "counter").open("r+b", buffering=0) as file:
-                fcntl.flock(file, fcntl.LOCK_EX)
+    def count(self, top):
+        """All workers share the counters. On one mount the two kinds of locks do not exclude each other."""
+        name, unlocks = self.draw.choice(list(LOCKS)), self.draw.random() < 0.5
+        for root in [LOCAL, top]:
+            self.say(root, "count", name)
+            with (root / name).open("r+b", buffering=0) as file:
+                LOCKS[name](file, fcntl.LOCK_EX)
                 content = b"%d" % (int(file.read()) + 1)
                 mark_of(content).touch()
                 os.pwrite(file.fileno(), content, 0)
+                if unlocks:
+                    LOCKS[name](file, fcntl.LOCK_UN)
+
+    def look(self, top):
+        """A counter stands still under a shared lock, whichever mount reads it."""
+        name = self.draw.choice(list(LOCKS))
+        self.say(top, "look", name)
+        with (top / name).open("rb", buffering=0) as file:
+            LOCKS[name](file, fcntl.LOCK_SH)
+            seen, [other] = file.read(), set(self.mounts) - {top}
+            assert (other / name).read_bytes() == seen, f"{name} has changed under a shared lock"
 
     def write(self, top):
         """One open, with writes by this process and by its children, syncs and renames."""
@@ -244,7 +260,7 @@ def random_calls(case):
     for root in [LOCAL, mounts[0].path]:
         for number in range(WORKERS):
             (root / f"w{number}").mkdir(parents=True)
-        for name, content in [("counter", b"0"), ("held", b"the whole file")]:
+        for name, content in [*[(name, b"0") for name in LOCKS], ("held", b"the whole file")]:
             mark_of(content).touch()
             (root / name).write_bytes(content)
     reader = start_process(watch, case, Path("end"))

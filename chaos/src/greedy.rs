@@ -161,8 +161,8 @@ impl User {
         let position = client.list_buckets(self.request(v1::ListBucketsRequest::default())).await?;
         let mut request_id = vec![0; 16];
         getrandom::fill(&mut request_id).map_err(|error| anyhow::anyhow!("random numbers: {error}"))?;
-        let mutation =
-            v1::Mutation { request_id: request_id.into(), seen_position: position.into_inner().position };
+        let seen_position = position.into_inner().position;
+        let mutation = v1::Mutation { request_id: request_id.into(), seen_position, ..Default::default() };
         let begin = v1::InitUploadRequest {
             mutation: Some(mutation),
             path: format!("/{BUCKET}/{number}-{round}"),

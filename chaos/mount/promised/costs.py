@@ -38,13 +38,16 @@ def appends_leave_trash(case):
     assert case.stored("deleted") == b"may be needed"
 
 
-def rsync_makes_one_version_for_each_name(case):
-    """It writes a temporary file, whose version a bucket with versioning keeps after the rename."""
+def rsync_makes_one_version(case):
+    """It writes a temporary file, sets its mode and time, and renames it."""
     dfsctl_json("bucket set", case.bucket, "--versioning", "on")
-    Path("file").write_bytes(case.draw.randbytes(100_000))
-    run("rsync", "-a", "file", case.mount("mount").path)
-    keys = [key for key, size in Objects(case).versions() if size]
-    assert "file" in keys and len(keys) == len(set(keys)) <= 2, keys
+    top, wanted = case.mount("mount", "--config", case.writer()).path, []
+    for size in [100_000, 100]:
+        Path("file").write_bytes(case.draw.randbytes(size))
+        run("rsync", "-a", "file", top)
+        wanted.insert(0, ("file", size))
+        found = [(key, size) for key, size in Objects(case).versions() if size]
+        assert found == wanted, found
 
 
 def df_shows_quota_to_writer(case):
@@ -74,6 +77,6 @@ def edit_sends_its_chunks(case):
 
 
 CASES = [
-    *[appends_leave_quota, appends_leave_trash, rsync_makes_one_version_for_each_name],
+    *[appends_leave_quota, appends_leave_trash, rsync_makes_one_version],
     *[df_shows_quota_to_writer, edit_sends_its_chunks],
 ]

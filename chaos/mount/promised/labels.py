@@ -23,6 +23,32 @@ def chmod_is_in_place(case):
     assert history(case, "tool") == [b"public"]
 
 
+def temporary_file_keeps_attributes(case):
+    """The calls of rsync, after which the file is renamed, or stays, or its mount stops."""
+    mount, theirs = case.mount("a"), case.mount("b").path
+
+    def make(name):
+        with open(os.open(mount.path / name, os.O_RDWR | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
+            file.write(b"content")
+        os.utime(mount.path / name, (0, 10**9))
+        (mount.path / name).chmod(0o755)
+        assert has_attributes(mount.path / name)
+        return mount.path / name
+
+    def has_attributes(path):
+        with path.open("rb") as file:
+            found = os.fstat(file.fileno())
+            return (stat.S_IMODE(found.st_mode), found.st_mtime, file.read()) == (0o755, 10**9, b"content")
+
+    make(".renamed.AbC123").rename(mount.path / "renamed")
+    assert has_attributes(theirs / "renamed")
+    make(".stays.AbC123")
+    until("the attributes", lambda: has_attributes(theirs / ".stays.AbC123"), seconds=30)
+    make(".last.AbC123")
+    mount.stop()
+    assert has_attributes(theirs / ".last.AbC123")
+
+
 def chown_by_root_is_stored(case):
     mount = case.mount("mount")
     (mount.path / "file").write_bytes(b"content")
@@ -99,5 +125,5 @@ def put_gives_type(case):
 
 CASES = [
     *[chmod_is_in_place, chown_by_root_is_stored, copy_keeps_labels_of_target, save_by_rename_keeps_labels],
-    *[edit_keeps_labels, new_file_has_type, upload_link_gives_type, put_gives_type],
+    *[edit_keeps_labels, new_file_has_type, upload_link_gives_type, put_gives_type, temporary_file_keeps_attributes],
 ]

@@ -6,8 +6,8 @@ import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from helpers import dfsctl_json, run
-from mount_cases import ROUNDS, error_of, fails_with, until
+from helpers import dfsctl, dfsctl_json, run
+from mount_cases import ROUNDS, config_with, error_of, fails_with, until
 from objects import Objects, visit
 
 
@@ -101,17 +101,28 @@ def renames_are_atomic(case):
     assert file == f"file-{10 * ROUNDS}"
 
 
-def folder_moves_whole_or_not_at_all(case):
+def large_folder_moves_beside_writer(case):
+    """After EXDEV, mv copied the folder and then deleted it, with all that was written into it meanwhile."""
     Path("old").mkdir()
-    for number in range(1025):
+    for number in range(1100):
         Path("old", str(number)).touch()
     dfsctl_json("put -r -T old", f"{case.source}/old")
-    objects, top = Objects(case), case.mount("mount").path
-    with fails_with(errno.EXDEV):
-        (top / "old").rename(top / "new")
-    (top / "old/1024").unlink()
-    (top / "old").rename(top / "new")
-    assert objects.keys() == sorted(f"new/{number}" for number in range(1024))
+    dfsctl_json("user add", case.bucket, "--key-file", "grantee.key")
+    dfsctl_json("share grant --read", f"{case.source}/old/", case.bucket)
+    objects, ours, theirs, written = Objects(case), case.mount("a").path, case.mount("b").path, []
+    with ThreadPoolExecutor() as pool:
+        mover = pool.submit(os.rename, ours / "old", ours / "new")
+        while not mover.done():
+            name = f"{case.draw.randrange(1100)}-{len(written)}"
+            error = error_of((theirs / "old" / name).write_bytes, b"written")
+            assert error in (0, errno.ENOENT, errno.ESTALE), errno.errorcode[error]
+            written += [] if error else [name]
+        mover.result()
+    keys = set(objects.keys())
+    assert all(f"new/{number}" in keys and f"old/{number}" not in keys for number in range(1100))
+    for name in written:
+        assert {objects.get(f"{folder}/{name}") for folder in ["old", "new"]} == {b"written", None}, name
+    dfsctl("cat", f"{case.source}/new/1099", "--config", config_with("grantee.key"))
 
 
 def links_end_with_their_folder(case):
@@ -149,5 +160,5 @@ def hidden_keys_are_named(case):
 CASES = [
     *[moved_folder_is_not_made_again, open_file_follows_its_folder, touch_on_two_mounts],
     *[inode_numbers_outlive_remount, renames_are_atomic, links_end_with_their_folder],
-    *[folder_moves_whole_or_not_at_all, rmdir_spares_content, hidden_keys_are_named],
+    *[large_folder_moves_beside_writer, rmdir_spares_content, hidden_keys_are_named],
 ]

@@ -1,7 +1,5 @@
 """What a program sees of the changes by another mount."""
 
-import errno
-import fcntl
 import os
 import signal
 import time
@@ -9,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from helpers import dfsctl_json, run
-from mount_cases import MIB, ROUNDS, fails_with, until
+from mount_cases import MIB, ROUNDS, until
 from objects import Objects
 
 
@@ -99,19 +97,6 @@ def open_file_keeps_content_until_reopened(case):
         assert Path(f"/dev/fd/{reader.fileno()}").read_bytes() == b"the last"
 
 
-def lock_outlives_touch(case):
-    ours, theirs = case.mount("a").path, case.mount("b").path
-    for name, content in [("empty.lock", b""), ("counter", b"7")]:
-        Objects(case).put(name, content)
-        with (ours / name).open("rb") as holder:
-            fcntl.flock(holder, fcntl.LOCK_EX)
-            run("touch", "--date=@1000000000", theirs / name)
-            until("the new time", lambda name=name: (ours / name).stat().st_mtime == 1_000_000_000)
-            with (ours / name).open("rb") as second, fails_with(errno.EWOULDBLOCK):
-                fcntl.flock(second, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        run("flock", ours / name, "true")
-
-
 def strict_knows_new_names(case):
     objects, top = Objects(case), case.mount("mount", "--strict").path
     for number in range(10 * ROUNDS):
@@ -122,5 +107,5 @@ def strict_knows_new_names(case):
 
 CASES = [
     *[close_to_open, open_while_replaced, reader_reads_on, open_file_keeps_content_until_reopened],
-    *[bound_file_is_current, lock_outlives_touch, strict_knows_new_names],
+    *[bound_file_is_current, strict_knows_new_names],
 ]

@@ -129,7 +129,7 @@ pub async fn cases(world: &World<'_>) -> Result<Vec<Case>> {
     cases.push(pair(31, Who::Ann, many, &[8], list));
     let make = |name: String, realm| {
         let request_id = blake3::hash(name.as_bytes()).as_bytes()[..16].to_vec().into();
-        let mutation = Some(v1::Mutation { request_id, seen_position: 0 });
+        let mutation = Some(v1::Mutation { request_id, ..Default::default() });
         let request = v1::CreateBucketRequest { mutation, name, realm, ..Default::default() };
         Ask::grpc("Metadata/CreateBucket", &request.encode_to_vec())
     };

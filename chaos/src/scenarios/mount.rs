@@ -1,6 +1,6 @@
 //! `dfsctl mount` under real programs and faults. The scripts are in `chaos/mount/`; `CHAOS_CASES` names single cases of one.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
@@ -9,7 +9,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::faults::needs;
 use crate::python;
-use crate::scenario::{Tier, Weight};
+use crate::scenario::{Need, Tier, Weight};
 
 /// A script's exit code if no case has failed, but this machine cannot run one.
 const LACKS: i32 = 69;
@@ -64,7 +64,8 @@ pub const FAULTS: Scenario = Scenario {
 pub const PROMISES: Scenario = Scenario {
     name: "mount-promises",
     about: "Shells, rsync, tail and tar cannot break what the mount's guide promises: no half file replaces a whole one, open \
-            files follow other mounts, and a change costs what it changes. Keys, fstab's contexts and `spool discard` work.",
+            files follow other mounts, locks exclude between them, and a change costs what it changes. Keys, fstab's contexts \
+            and `spool discard` work.",
     run: |context| {
         needs::file(&["/usr/bin/rsync"], "rsync")?;
         run_script(context, "promises.py", &one_member().gateways(1), None)
@@ -83,27 +84,79 @@ pub const RANDOM: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const LOCKS: Scenario = Scenario {
+    name: "mount-locks",
+    about: "SQLite and a counter under flock lose no update between mounts, also when a mount is frozen past its lease, or \
+            killed, and when the leader changes.",
+    run: |context| run_script(context, "leases.py", &ClusterOptions::default().gateways(1), None),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const RENAMES: Scenario = Scenario {
+    name: "mount-renames",
+    about: "A mount and `mv -r` rename a folder of thousands of files, under writers and a change of leader. Each file is \
+            live under exactly one name, no write is lost, and the grants follow.",
+    run: |context| run_script(context, "renames.py", &ClusterOptions::default().gateways(1), None),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const UPGRADE: Scenario = Scenario {
+    name: "mount-upgrade",
+    about: "Mounts work with the servers of a former release, and stay mounted through the upgrade. Their locks exclude \
+            each other once the feature level is raised.",
+    run: |context| {
+        let Some(former) = std::env::var_os(needs::FORMER_PROGRAMS) else {
+            return needs::missing(
+                "it needs the programs of a former release, which `make test-upgrade` builds",
+            );
+        };
+        let python = interpreter(false)?;
+        let cluster = Cluster::prepare(&ClusterOptions::default())?;
+        cluster.up_with(&Path::new(&former).canonicalize()?)?;
+        run_on(&cluster, context, &python, "upgrade.py", None)
+    },
+    needs: &[Need::FormerPrograms],
+    ..Scenario::DEFAULT
+};
+
 fn one_member() -> ClusterOptions {
     ClusterOptions::default().metadata(1)
 }
 
-/// The script has a mount namespace of its own, so no mount outlives it.
 fn run_script(context: &Context, script: &str, options: &ClusterOptions, tools: Option<&Path>) -> Result<()> {
+    let python = interpreter(options.gateways > 0)?;
+    run_on(&Cluster::start(options)?, context, &python, script, tools)
+}
+
+/// Fails on a machine that cannot mount.
+fn interpreter(with_s3: bool) -> Result<PathBuf> {
     needs::root()?;
     if !Path::new("/dev/fuse").exists() {
         return needs::missing("it needs FUSE");
     }
-    let python = match options.gateways {
-        0 => needs::program(&["python3"], "python3 python3-venv")?,
-        _ => needs::installed("venv.sh", "chaos/s3/requirements.txt")?,
-    };
-    let cluster = Cluster::start(options)?;
+    if with_s3 {
+        needs::installed("venv.sh", "chaos/s3/requirements.txt")
+    } else {
+        needs::program(&["python3"], "python3 python3-venv")
+    }
+}
+
+/// The script has a mount namespace of its own, so no mount outlives it.
+fn run_on(
+    cluster: &Cluster,
+    context: &Context,
+    python: &Path,
+    script: &str,
+    tools: Option<&Path>,
+) -> Result<()> {
     let mut isolated = Command::new("setpriv");
     isolated
         .args(["--pdeathsig", "TERM", "unshare", "--mount", "--propagation", "private"])
         .arg(python)
         .args(["-B", "-u"]);
-    let status = python::script(isolated, &format!("mount/{script}"), &cluster)
+    let status = python::script(isolated, &format!("mount/{script}"), cluster)
         .args(std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace())
         // A virtual environment on the mount writes its bytecode there.
         .env_remove("PYTHONDONTWRITEBYTECODE")
@@ -111,6 +164,7 @@ fn run_script(context: &Context, script: &str, options: &ClusterOptions, tools: 
         .env("FSX_OPERATIONS", amount("CHAOS_FSX_OPERATIONS", 2000, 100_000).to_string())
         .env("FILES", amount("CHAOS_MOUNT_FILES", 30, 1500).to_string())
         .env("ROUNDS", amount("CHAOS_MOUNT_ROUNDS", 1, 10).to_string())
+        .env("LARGE_FOLDER", amount("CHAOS_LARGE_FOLDER", 2500, 20_000).to_string())
         .env("DATA_DIR", cluster.data_dir())
         .env("SEED", context.seed.to_string())
         .status()?;
