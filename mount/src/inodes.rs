@@ -3,7 +3,7 @@
 //! An inode has one page cache. So it takes another writer's version in place only if no handle has it open, or if that version
 //! only appends. Otherwise the path gets a new inode, and the old one is detached from it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -36,8 +36,8 @@ pub(crate) struct Inode {
     pub opens: u32,
     /// It was deleted or replaced through this mount, so what is written to it is not kept.
     pub is_removed: bool,
-    /// It has followed its draft to a conflict key, and handles from before are open.
-    pub is_conflict_copy: bool,
+    /// The path that it has left for a conflict key, while handles from before are open.
+    pub copied_from: Option<String>,
     /// When another client's rename has moved it. A directory is of no use then.
     pub moved_at: Option<Instant>,
     /// A rename has changed `path`, and `state` does not know yet.
@@ -94,6 +94,8 @@ pub(crate) struct Backlog {
 pub(crate) struct Inodes {
     by_number: HashMap<u64, Inode>,
     by_path: BTreeMap<String, u64>,
+    /// Those that were open when their path got another inode, or none.
+    displaced: HashSet<u64>,
     pub dirty: BTreeMap<u64, Backlog>,
     /// The address of the mount, which is part of each hash.
     source: String,
@@ -104,8 +106,8 @@ pub(crate) struct Inodes {
 
 impl Inodes {
     pub fn new(source: String, implicit: Attr) -> Self {
-        let (by_number, by_path, dirty) = Default::default();
-        let mut inodes = Self { by_number, by_path, dirty, source, collisions: 0, implicit };
+        let (by_number, by_path, displaced, dirty) = Default::default();
+        let mut inodes = Self { by_number, by_path, displaced, dirty, source, collisions: 0, implicit };
         inodes.insert("", implicit, None, 0);
         inodes
     }
@@ -121,6 +123,11 @@ impl Inodes {
     /// None if this mount has deleted or replaced it.
     pub fn live_path(&self, number: u64) -> Option<&str> {
         self.by_number.get(&number).filter(|inode| !inode.is_removed).map(|inode| inode.path.as_str())
+    }
+
+    /// Where its lock in the cluster is, which does not follow it to a conflict key.
+    pub fn locked_path(&self, number: u64) -> Option<&str> {
+        self.by_number.get(&number)?.copied_from.as_deref().or(self.live_path(number))
     }
 
     pub fn at(&self, path: &str) -> Option<u64> {
@@ -161,7 +168,7 @@ impl Inodes {
             lookups: 0,
             opens: 0,
             is_removed: false,
-            is_conflict_copy: false,
+            copied_from: None,
             file_id: object.as_ref().map(|object| object.file_id.clone()).unwrap_or_default(),
             changed_at: 0,
             moved_at: None,
@@ -171,7 +178,7 @@ impl Inodes {
             state: Arc::new(Mutex::new(FileState::of(object))),
         };
         self.by_number.insert(number, inode);
-        self.by_path.insert(path.to_owned(), number);
+        self.attach(number, path);
         number
     }
 
@@ -234,6 +241,9 @@ impl Inodes {
             && self.by_path.get(&inode.path) == Some(&number)
         {
             self.by_path.remove(&inode.path);
+            if inode.opens > 0 {
+                self.displaced.insert(number);
+            }
         }
     }
 
@@ -241,8 +251,25 @@ impl Inodes {
         self.detach(number);
         if let Some(inode) = self.by_number.get_mut(&number) {
             (inode.path, inode.position) = (to.to_owned(), position);
-            self.by_path.insert(to.to_owned(), number);
+            self.attach(number, to);
         }
+    }
+
+    /// The open files without a draft that their paths do not lead to.
+    pub fn displaced(&self) -> Vec<u64> {
+        let is_idle = |number: &u64| {
+            !self.dirty.contains_key(number)
+                && self.by_number.get(number).is_some_and(|inode| inode.opens > 0 && !inode.is_removed)
+        };
+        self.displaced.iter().copied().filter(is_idle).collect()
+    }
+
+    fn attach(&mut self, number: u64, path: &str) {
+        if let Some(other) = self.at(path) {
+            self.detach(other);
+        }
+        self.by_path.insert(path.to_owned(), number);
+        self.displaced.remove(&number);
     }
 
     /// Takes back so many lookups, and drops the inode if nothing holds it.
@@ -252,6 +279,7 @@ impl Inodes {
         if number != ROOT && inode.lookups == 0 && inode.opens == 0 && !self.dirty.contains_key(&number) {
             self.detach(number);
             self.by_number.remove(&number);
+            self.displaced.remove(&number);
         }
     }
 

@@ -33,7 +33,7 @@ impl LockRange {
         Self { owner, first: 0, last: LAST_BYTE }
     }
 
-    fn overlaps(&self, other: &Self) -> bool {
+    pub fn overlaps(&self, other: &Self) -> bool {
         self.first <= other.last && other.first <= self.last
     }
 

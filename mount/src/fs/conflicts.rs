@@ -85,8 +85,8 @@ impl FileSystem {
         state.writers.values_mut().for_each(|writer| writer.has_lost = true);
         let mut tree = self.tree();
         tree.inodes.rename(number, copy, 0);
-        if let Ok(inode) = tree.inodes.get(number) {
-            inode.is_conflict_copy = inode.opens > 0;
+        if let Some(inode) = tree.inodes.get(number).ok().filter(|inode| inode.opens > 0) {
+            inode.copied_from.get_or_insert_with(|| key.to_owned());
         }
         tree.cache.doubt(key, Instant::now());
         tree.touch_parent(copy);

@@ -131,13 +131,14 @@ impl FileSystem {
         let (old, new): (Vec<_>, Vec<_>) =
             command.iter().filter(|change| change.is_rename).partition(|change| change.is_delete);
         let (Some(first), Some(last)) = (old.first(), old.last()) else { return };
+        let new = if new.len() == old.len() { new } else { Vec::new() };
+        follow_displaced(tree, &old, &new);
         // This mount's own rename of a folder moves all of its inodes when the response comes. In pages, only the feed
         // tells the new versions, and how far a move has come that fails.
         let is_own = tree.moves.covers(&first.key);
         if is_own && !tree.moves.is_paged(&first.key) {
             return;
         }
-        let new = if new.len() == old.len() { new } else { Vec::new() };
         for (from, to) in old.iter().zip(&new) {
             let Some(number) = tree.inodes.at(&from.key) else { continue };
             let is_dirty = tree.inodes.dirty.contains_key(&number);
@@ -191,5 +192,21 @@ impl FileSystem {
         let from = inode.path.clone();
         self.invalidate(tree, &from);
         tree.inodes.rename(number, to, position);
+    }
+}
+
+/// An open file that another client has rewritten keeps its content, but must have the new name when it is locked.
+fn follow_displaced(tree: &mut Tree, old: &[&Change], new: &[&Change]) {
+    for number in tree.inodes.displaced() {
+        let Ok(inode) = tree.inodes.get(number) else { continue };
+        let is_own = |(from, _): &(&&Change, &&Change)| {
+            from.key == inode.path
+                && from.file_id == inode.file_id
+                && inode.position.max(inode.version) < from.position
+        };
+        if let Some((_, to)) = old.iter().zip(new).find(is_own) {
+            (inode.path, inode.file_id, inode.position) = (to.key.clone(), to.file_id.clone(), to.position);
+            inode.moved_at = Some(Instant::now());
+        }
     }
 }

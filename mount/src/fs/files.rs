@@ -208,7 +208,7 @@ impl FileSystem {
         }
         let (is_last, is_removed) = self.tree().inodes.get(number).map_or((false, false), |inode| {
             inode.opens = inode.opens.saturating_sub(1);
-            inode.is_conflict_copy &= inode.opens > 0;
+            inode.copied_from.take_if(|_| inode.opens == 0);
             (inode.opens == 0, inode.is_removed)
         });
         if is_last && is_removed {

@@ -72,7 +72,7 @@ impl FileSystem {
     /// Commits all drafts, unfinished ones as fragments, and ends the lease. Returns those that are left after `patience`, synced.
     pub async fn drain(&self, patience: Duration) -> Vec<PendingFile> {
         let start = Instant::now();
-        let _ = tokio::time::timeout(patience, self.send_all_attributes()).await;
+        self.drain_attributes(patience / 2).await;
         let commits = async {
             loop {
                 self.commit_where(|_| true, true).await;
@@ -84,7 +84,7 @@ impl FileSystem {
         };
         // An abandoned commit fails, which syncs its draft.
         let mut commits = std::pin::pin!(commits);
-        let mut wait = patience;
+        let mut wait = patience.saturating_sub(start.elapsed());
         while tokio::time::timeout(wait, &mut commits).await.is_err() {
             self.abandon.notify_waiters();
             wait = Duration::from_millis(10);

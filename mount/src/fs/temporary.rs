@@ -86,6 +86,15 @@ impl FileSystem {
         }
     }
 
+    /// At the end of the mount. The spool does not have them, so those that are left are logged.
+    pub(super) async fn drain_attributes(&self, limit: Duration) {
+        let _ = tokio::time::timeout(limit, self.send_all_attributes()).await;
+        let tree = self.tree();
+        for key in tree.unsent.keys().filter_map(|number| tree.inodes.live_path(*number)) {
+            tracing::warn!(?key, "the mode and the mtime of this temporary file may not have been stored");
+        }
+    }
+
     pub(super) async fn send_all_attributes(&self) {
         self.send_due_attributes(Instant::now() + HELD_FOR).await;
     }

@@ -42,6 +42,10 @@ impl Adapter {
         lock_type: LockType,
         non_blocking: bool,
     ) -> Result<()> {
+        // The kernel sends mapped pages at a `close`, but not at an unlock. Later they would overwrite the next holder's commit.
+        if lock_type != LockType::Write && self.fs.may_have_mapped_writes(number, range) {
+            let _ = self.drop_pages(number).await;
+        }
         let Some(mode) = mode_of(lock_type) else {
             return self
                 .run(context, "unlock", move |fs| async move { fs.unlock(number, handle, range).await })
@@ -71,7 +75,8 @@ impl Adapter {
         Ok(())
     }
 
-    /// Also drops the attributes. The kernel waits for the reads and writes of those pages, so the caller must not be one.
+    /// Writes the dirty ones first, and also drops the attributes.
+    /// The kernel waits for the reads and writes of those pages, so the caller must not be one.
     pub(super) fn drop_pages(&self, number: u64) -> tokio::task::JoinHandle<()> {
         let notifier = Arc::clone(&self.notifier);
         tokio::task::spawn_blocking(move || {

@@ -63,6 +63,19 @@ async fn a_holder_that_has_lost_its_lock_changes_neither_the_file_nor_its_journa
 }
 
 #[tokio::test]
+async fn a_lost_lock_fences_its_own_name_after_a_conflict() {
+    let (model, one, other) = two_mounts().await;
+    let file = one.hold("f").await;
+    one.write(file, 0, b"1").await;
+    model.put("f", b"without a lock", &Labels::default());
+    assert_eq!(one.fs.fsync(file.0, file.1).await, Err(Errno(libc::ESTALE)));
+    model.lapse();
+    other.hold("f").await;
+    one.fs.renew_lease().await;
+    assert_eq!(one.open("f", Access::Truncate).await.err(), Some(EIO));
+}
+
+#[tokio::test]
 async fn the_next_mount_commits_under_the_old_lease_and_then_ends_it() {
     for is_revoked in [false, true] {
         let (model, one, other) = two_mounts().await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use dfs_client::ErrorCode;
 use futures::FutureExt as _;
 
+use super::model::Request;
 use super::{Model, Mounted, Open};
 use crate::error::{Errno, Result};
 use crate::fs::Access;
@@ -227,4 +228,57 @@ async fn a_request_that_is_granted_after_its_retry_was_refused_leaves_no_lock() 
     model.state().locks.deliver();
     one.fs.tend_locks().await;
     assert_eq!(model.state().locks.keys(), []);
+}
+
+/// A rewrite had taken the inode out of the tree, so it missed the rename and locked its old name.
+#[tokio::test]
+async fn a_rewritten_and_renamed_file_has_one_holder() {
+    for (is_own, is_live) in [(false, true), (true, true), (false, false)] {
+        let (model, one, other) = two_mounts().await;
+        let file = one.open("f", Access::Write).await.unwrap();
+        model.put("f", b"rewritten", &Labels::default());
+        one.follow();
+        assert_ne!(one.find("f").await, Ok(file.0));
+        one.fs.set_feed_live(is_live);
+        (if is_own { &one } else { &other }).fs.rename((ROOT, "f"), (ROOT, "g"), true).await.unwrap();
+        other.hold("g").await;
+        assert_eq!(one.flock(file, Exclusive).await, if is_live { TAKEN } else { Err(Errno(libc::ESTALE)) });
+    }
+}
+
+/// `flock f sh -c ': > done'`.
+#[tokio::test]
+async fn an_unlock_waits_for_the_release_of_an_empty_file() {
+    let (model, one, _) = two_mounts().await;
+    let (held, done) = (one.hold("f").await, one.create("done", false).await.unwrap());
+    let stall = model.stall(Request::Mutate);
+    let (mut close, mut unlock) = (one.close(done).boxed_local(), one.funlock(held).boxed_local());
+    tokio::task::yield_now().await;
+    assert!(futures::poll!(&mut close).is_pending() && futures::poll!(&mut unlock).is_pending());
+    assert_eq!(model.state().locks.keys().len(), 1);
+    drop(stall);
+    assert_eq!(tokio::join!(close, unlock), (Ok(()), Ok(())));
+}
+
+#[tokio::test]
+async fn a_refusal_makes_only_the_lock_of_that_file_local() {
+    let (model, one, other) = two_mounts().await;
+    model.put("denied", b"", &Labels::default());
+    model.state().lock_refusal = Some(ErrorCode::PermissionDenied);
+    one.hold("denied").await;
+    model.state().lock_refusal = None;
+    one.hold("f").await;
+    assert!(!other.is_free("f").await);
+}
+
+#[tokio::test]
+async fn the_lock_of_one_program_does_not_hide_the_conflict_of_another() {
+    let (model, one, _) = two_mounts().await;
+    let writer = one.open("f", Access::Truncate).await.unwrap();
+    model.put("f", b"theirs", &Labels::default());
+    let reader = one.open("f", Access::Read).await.unwrap();
+    one.flock(reader, Shared).await.unwrap();
+    one.close(reader).await.unwrap();
+    one.write(writer, 0, b"ours").await;
+    assert_eq!((one.close(writer).await, model.content("f")), (Err(Errno(libc::ESTALE)), b"theirs".to_vec()));
 }

@@ -109,7 +109,7 @@ impl FileSystem {
 
     async fn acquire(&self, turn: &Turn<'_>, wanted: Lock) -> Result<()> {
         self.tree().check_may_lock(turn.number, &wanted)?;
-        let raised = self.raise(turn, wanted.mode).await;
+        let raised = self.raise(turn, wanted.mode, wanted.handle).await;
         let mut tree = self.tree();
         // The lease may have been revoked meanwhile.
         tree.check_may_lock(turn.number, &wanted)?;
@@ -161,7 +161,7 @@ impl Tree {
         if self.locks.lost_handles.contains(&wanted.handle) {
             return Err(Errno(libc::EIO));
         }
-        if self.inodes.get(number)?.is_conflict_copy {
+        if self.inodes.get(number)?.copied_from.is_some() {
             return Err(Errno(libc::ESTALE));
         }
         let is_fenced = self.locks.lost.contains_key(&number)

@@ -121,7 +121,7 @@ impl FileSystem {
         for (number, file) in files {
             let Reach::Cluster(held) = file.reach else { continue };
             file.reach = Reach::Nothing;
-            if let Some(path) = tree.inodes.live_path(*number).filter(|_| held.at_least.is_some()) {
+            if let Some(path) = tree.inodes.locked_path(*number).filter(|_| held.at_least.is_some()) {
                 lost_handles.extend(file.table.iter().map(|lock| lock.handle));
                 lost.insert(*number, path.to_owned());
                 keys.push(path.to_owned());

@@ -52,6 +52,7 @@ impl FileSystem {
                 self.commit(number, &mut state, patience).await?;
             }
         }
+        self.await_empty_files().await;
         // The lock has gone for the caller, and `tend_locks` tells the cluster if this could not.
         let _ = self.lower(turn).await;
         let is_unlocked = turn.with(|file| file.table.mode().is_none());
@@ -63,6 +64,22 @@ impl FileSystem {
             return Err(Errno(libc::EIO));
         }
         self.state(turn.number).await?.check_not_lost(handle)
+    }
+
+    /// A file that the holder has only created or truncated is committed at its release, for which `close` has not waited.
+    async fn await_empty_files(&self) {
+        let fenced: Vec<u64> = {
+            let dirty = &self.tree().inodes.dirty;
+            dirty
+                .iter()
+                .filter(|(_, backlog)| backlog.lease.is_some() && backlog.error.is_none())
+                .map(|(number, _)| *number)
+                .collect()
+        };
+        for number in fenced.into_iter().filter(|number| self.size(*number) == Some(0)) {
+            let _claim = self.claim(number).await;
+            drop(self.state(number).await);
+        }
     }
 
     /// Leaves the cluster no more than the table needs.

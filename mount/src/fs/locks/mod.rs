@@ -19,7 +19,7 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 pub(crate) use self::lease::RENEWAL_INTERVAL;
 use super::{FileSystem, Tree};
 use crate::error::Result;
-use crate::lock_table::{Lock, LockTable};
+use crate::lock_table::{Lock, LockRange, LockTable};
 use crate::store::{Lease, LockMode};
 
 /// A lock stands for the files with these endings too. SQLite would roll back a journal that appears after its writer's lock
@@ -38,7 +38,7 @@ pub(super) struct Locks {
     lost_handles: HashSet<u64>,
     /// The requests that wait for a lock of this mount, with their inodes.
     waits: HashMap<u64, (u64, Lock)>,
-    /// When the cluster has last refused to keep locks, by directory.
+    /// When the cluster has last refused to keep the lock of a path. The empty one stands for all.
     refusals: HashMap<String, Instant>,
     has_logged_refusal: bool,
     next_id: u64,
@@ -128,7 +128,7 @@ impl Tree {
 
     /// The inodes with a draft for which the lock of this one stands, itself first.
     fn guarded_drafts(&self, number: u64) -> Vec<u64> {
-        let path = self.locks.lost.get(&number).map(String::as_str).or(self.inodes.live_path(number));
+        let path = self.locks.lost.get(&number).map(String::as_str).or(self.inodes.locked_path(number));
         let by_name =
             GUARDED_SUFFIXES.iter().filter_map(|suffix| self.inodes.at(&format!("{}{suffix}", path?)));
         let all = std::iter::once(number).chain(by_name.filter(|other| *other != number));
@@ -151,6 +151,18 @@ impl FileSystem {
     /// Whether a lock has brought the inode a version that the kernel's pages do not have.
     pub fn has_pages_from_before_lock(&self, number: u64) -> bool {
         self.tree().locks.files.get(&number).is_some_and(|file| file.has_stale_pages)
+    }
+
+    /// Whether the owner has a part of this range exclusively, also against other mounts. SQLite's `-shm` is left out: it is
+    /// mapped and locked for each transaction, and of no use to another machine.
+    pub fn may_have_mapped_writes(&self, number: u64, range: LockRange) -> bool {
+        let tree = self.tree();
+        let is_written = |held: &Lock| {
+            held.mode == LockMode::Exclusive && held.range.owner == range.owner && held.range.overlaps(&range)
+        };
+        let file = tree.locks.files.get(&number).filter(|file| matches!(file.reach, Reach::Cluster(_)));
+        file.is_some_and(|file| file.table.iter().any(is_written))
+            && tree.inodes.live_path(number).is_some_and(|path| !path.ends_with("-shm"))
     }
 
     pub fn note_pages_dropped(&self, number: u64) {

@@ -13,10 +13,9 @@ use crate::draft::Draft;
 use crate::error::{Errno, Result, is_revoked, is_transient, of_spool, revoked};
 use crate::fs::commit::Patience;
 use crate::fs::{FileState, FileSystem, Tree};
-use crate::path;
 use crate::store::{LockMode, Object, StoreResult};
 
-/// So long a refusal stands for its directory. Each is a line in the audit log.
+/// So long a refusal stands for its file, or that of an old cluster for all. Each is a line in the audit log.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(10);
 /// An attempt is repeated if the file was renamed under it, or the lease had been revoked.
 const ATTEMPTS: usize = 4;
@@ -35,7 +34,7 @@ fn errno_of(error: DfsError) -> Errno {
 
 impl FileSystem {
     /// Gives the inode at least this mode in the cluster, if the cluster keeps its locks.
-    pub(super) async fn raise(&self, turn: &Turn<'_>, mode: LockMode) -> Result<()> {
+    pub(super) async fn raise(&self, turn: &Turn<'_>, mode: LockMode, handle: u64) -> Result<()> {
         for _ in 0..ATTEMPTS {
             let (reach, is_locked) = turn.with(|file| (file.reach, file.table.mode().is_some()));
             match reach {
@@ -45,7 +44,7 @@ impl FileSystem {
                 Reach::Mount if is_locked => return Ok(()),
                 Reach::Mount | Reach::Nothing => {}
             }
-            if self.take_first(turn, mode).await? {
+            if self.take_first(turn, mode, handle).await? {
                 return Ok(());
             }
         }
@@ -53,12 +52,12 @@ impl FileSystem {
     }
 
     pub(super) fn may_lock_in_cluster(&self, tree: &Tree, path: &str) -> bool {
-        let refused = tree.locks.refusals.get(path::split(path).0);
-        !self.options.read_only && refused.is_none_or(|at| at.elapsed() >= REFUSAL_LIFETIME)
+        let mut refusals = [path, ""].into_iter().filter_map(|path| tree.locks.refusals.get(path));
+        !self.options.read_only && refusals.all(|at| at.elapsed() >= REFUSAL_LIFETIME)
     }
 
     /// False: try again.
-    async fn take_first(&self, turn: &Turn<'_>, mode: LockMode) -> Result<bool> {
+    async fn take_first(&self, turn: &Turn<'_>, mode: LockMode, handle: u64) -> Result<bool> {
         self.commit_before_lock(turn.number).await?;
         let _claim = self.claim(turn.number).await;
         let Some(path) = self.tree().inodes.live_path(turn.number).map(str::to_owned) else {
@@ -74,7 +73,7 @@ impl FileSystem {
             Err(error) if is_refusal(&error) => self.note_refusal(turn, &path, &error),
             Err(error) => return Err(errno_of(error)),
         }
-        let is_there = self.refresh_locked(turn, &path).await;
+        let is_there = self.refresh_locked(turn, &path, handle).await;
         if is_there != Ok(true) {
             // The lock stands for nothing yet. The next attempt or `tend_locks` ends it.
             turn.with(|file| {
@@ -145,7 +144,8 @@ impl FileSystem {
         let locks = &mut self.tree().locks;
         locks.file(turn.number).reach = Reach::Mount;
         locks.refusals.retain(|_, at| at.elapsed() < REFUSAL_LIFETIME);
-        locks.refusals.insert(path::split(path).0.to_owned(), Instant::now());
+        let scope = if error.code == ErrorCode::Unimplemented { "" } else { path };
+        locks.refusals.insert(scope.to_owned(), Instant::now());
         if !std::mem::replace(&mut locks.has_logged_refusal, true) {
             tracing::warn!(
                 key = ?path, cause = ?error.message,
@@ -171,9 +171,10 @@ impl FileSystem {
     }
 
     /// Brings the names and the inode up to now. False: the file has another name than the one that was locked.
-    async fn refresh_locked(&self, turn: &Turn<'_>, path: &str) -> Result<bool> {
+    async fn refresh_locked(&self, turn: &Turn<'_>, path: &str, handle: u64) -> Result<bool> {
         let number = turn.number;
-        if !self.catch_up().await {
+        let knows_renames = self.catch_up().await;
+        if !knows_renames {
             let mut tree = self.tree();
             tree.cache.clear();
             for suffix in GUARDED_SUFFIXES {
@@ -186,10 +187,17 @@ impl FileSystem {
         }
         let position = self.tree().cache.position;
         let Some((object, content)) = self.patiently(|| self.store.open(path)).await? else {
-            return Ok(true);
+            // It may have another name by now, under which another mount holds its lock.
+            let is_lost = !knows_renames
+                && state.base.is_some()
+                && turn.with(|file| matches!(file.reach, Reach::Cluster(_)));
+            return if is_lost { Err(Errno(libc::ESTALE)) } else { Ok(true) };
         };
         let found = (Arc::new(object), content);
-        self.rebase_empty_draft(number, &mut state, &found.0)?;
+        // The truncation of a program that takes no lock stays a race.
+        if !state.is_unfinished() || state.writers.get(&handle).is_some_and(|writer| writer.has_changed) {
+            self.rebase_empty_draft(number, &mut state, &found.0)?;
+        }
         let is_current = match &state.draft {
             Some(draft) => draft.journal.if_version == found.0.version,
             None => self.update(number, &mut state, &found, position, true)?,
