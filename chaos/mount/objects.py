@@ -53,12 +53,8 @@ class Objects:
             return None
 
     def keys(self):
-        return list(self.etags())
-
-    def etags(self):
         pages = self.s3.get_paginator("list_objects_v2").paginate(Bucket=self.bucket, Prefix=PREFIX)
-        entries = [entry for page in pages for entry in page.get("Contents", [])]
-        return {entry["Key"].removeprefix(PREFIX): entry["ETag"] for entry in entries}
+        return [entry["Key"].removeprefix(PREFIX) for page in pages for entry in page.get("Contents", [])]
 
     def versions(self):
         """The key and size of each version in a bucket with versioning, without delete markers."""
