@@ -24,6 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
                 Some("css") => "text/css; charset=utf-8",
                 Some("txt") => "text/plain; charset=utf-8",
                 Some("svg") => "image/svg+xml",
+                Some("bcmap") => "application/octet-stream",
                 _ => continue,
             };
             let gzip = out.join(format!("{}.gz", rows.len()));

@@ -1,5 +1,5 @@
 // vendor.mjs NODE_MODULES FOLDER: writes what gateway/console/vendor must contain.
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 
 const [modules, folder] = process.argv.slice(2);
@@ -26,6 +26,9 @@ const UNCHANGED = {
   "pdfjs/openjpeg_nowasm_fallback.js": "pdfjs-dist/wasm/openjpeg_nowasm_fallback.js",
 };
 for (const [name, source] of Object.entries(UNCHANGED)) write(name, read(source));
+// Without them, pages in Chinese, Japanese and Korean are blank. A file fetches those that it names.
+for (const name of readdirSync(join(modules, "pdfjs-dist/cmaps")).filter((name) => name.endsWith(".bcmap")))
+  write(`pdfjs/cmaps/${name}`, readFileSync(join(modules, "pdfjs-dist/cmaps", name)));
 for (const name of ["sha2", "_md", "_u64", "utils"]) write(`hashes/${name}.js`, read(`@noble/hashes/${name}.js`));
 
 // These two expect a bundler.
@@ -71,6 +74,7 @@ const LICENSES = [
   "uc.micro/LICENSE.txt",
   // With the polyfills in its bundle, and its decoders.
   "pdfjs-dist/LICENSE",
+  "pdfjs-dist/cmaps/LICENSE",
   "core-js/LICENSE",
   ...["JBIG2", "PDFJS_JBIG2", "OPENJPEG", "PDFJS_OPENJPEG"].map((name) => `pdfjs-dist/wasm/LICENSE_${name}`),
 ];

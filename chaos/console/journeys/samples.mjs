@@ -66,14 +66,20 @@ export async function photos(page, count, { scenes = 6, ...size } = {}) {
   return files;
 }
 
+/** Not embedded, and with a predefined CMap. */
+const JAPANESE_FONT = `<< /Type /Font /Subtype /Type0 /BaseFont /HeiseiMin-W3 /Encoding /UniJIS-UCS2-H /DescendantFonts [
+  << /Type /Font /Subtype /CIDFontType0 /BaseFont /HeiseiMin-W3 /CIDSystemInfo << /Registry (Adobe) /Ordering (Japan1) /Supplement 2 >>
+  /FontDescriptor << /Type /FontDescriptor /FontName /HeiseiMin-W3 /Flags 6 >> >> ] >>`;
+
 /** `pages` has the lines of each page, of which the first is a heading. `script` is JavaScript to run when it opens. */
-export function pdf(pages, { script } = {}) {
-  const literal = (text) => `(${text.replace(/[\\()]/g, "\\$&")})`;
+export function pdf(pages, { script, isJapanese } = {}) {
+  const literal = (text) =>
+    isJapanese ? `<${Buffer.from(text, "utf16le").swap16().toString("hex")}>` : `(${text.replace(/[\\()]/g, "\\$&")})`;
   const action = script ? `/OpenAction << /S /JavaScript /JS ${literal(script)} >>` : "";
   const objects = [
     `<< /Type /Catalog /Pages 2 0 R ${action} >>`,
     `<< /Type /Pages /Count ${pages.length} /Kids [${pages.map((_, page) => `${4 + 2 * page} 0 R`).join(" ")}] >>`,
-    "<< /Type /Font /Subtype /Type1 /BaseFont /Helvetica /Encoding /WinAnsiEncoding >>",
+    isJapanese ? JAPANESE_FONT : "<< /Type /Font /Subtype /Type1 /BaseFont /Helvetica /Encoding /WinAnsiEncoding >>",
   ];
   for (const [heading, ...lines] of pages) {
     const body = lines.map((line) => `${literal(line)} '`).join(" ");

@@ -225,6 +225,29 @@ await journey({
     await check(viewer, "no-preview");
   },
 
+  async "other scripts: a CSV gets a choice of encoding, and a Japanese PDF has its text"() {
+    await putFiles("/team/abroad/", {
+      "Moscow.csv": Buffer.from("612c620acceef1eae2e02c310a", "hex"),
+      "Tokyo.csv": Buffer.from("612c620a938c8b9e2c310a", "hex"),
+      "Unicode.csv": "a,b\n東京,1\n",
+      "Invoice.pdf": pdf([["請求書"]], { isJapanese: true }),
+    });
+    for (const [name, label, cell] of [
+      ["Moscow.csv", "Cyrillic (Windows-1251)", "Москва"],
+      ["Tokyo.csv", "Japanese (Shift JIS)", "東京"],
+    ]) {
+      const shown = await open(viewer, "abroad", name);
+      await sees(shown, "If letters look wrong");
+      await shown.getByLabel("Encoding").selectOption({ label });
+      await shown.getByRole("cell", { name: cell }).waitFor();
+    }
+    await checkBoth(viewer, "encoding");
+    await sees(await open(viewer, "abroad", "Unicode.csv"), "東京");
+    assert.equal(await viewer.getByLabel("Encoding").count(), 0);
+    await sees(await open(viewer, "abroad", "Invoice.pdf"), "請求書");
+    await check(viewer, "japanese");
+  },
+
   async "of a large text only the head is fetched"() {
     const fetched = viewer.waitForResponse(/content.*server\.log/);
     const shown = await open(viewer, "office", "server.log");

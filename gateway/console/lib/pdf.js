@@ -28,6 +28,7 @@ export function openPdf(source, signal, password) {
     worker: PDFWorker.create({ port }),
     useWasm: false,
     wasmUrl: FOLDER,
+    cMapUrl: `${FOLDER}cmaps/`,
     useWorkerFetch: false,
     maxImageSize: MAX_IMAGE_PIXELS,
     disableAutoFetch: true,

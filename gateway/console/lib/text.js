@@ -15,6 +15,30 @@ function utf16Of(bytes) {
   return !odd && even > head.length / 4 ? "utf-16be" : null;
 }
 
+/** What a reader can choose for text that is not Unicode. The first is the guess. @type {[encoding: string, label: string][]} */
+export const LEGACY_ENCODINGS = [
+  ["windows-1252", "Western European (Windows-1252)"],
+  ["windows-1250", "Central European (Windows-1250)"],
+  ["iso-8859-2", "Central European (ISO 8859-2)"],
+  ["windows-1257", "Baltic (Windows-1257)"],
+  ["windows-1251", "Cyrillic (Windows-1251)"],
+  ["koi8-r", "Cyrillic (KOI8-R)"],
+  ["ibm866", "Cyrillic (DOS 866)"],
+  ["windows-1253", "Greek (Windows-1253)"],
+  ["windows-1254", "Turkish (Windows-1254)"],
+  ["windows-1255", "Hebrew (Windows-1255)"],
+  ["windows-1256", "Arabic (Windows-1256)"],
+  ["windows-874", "Thai (Windows-874)"],
+  ["windows-1258", "Vietnamese (Windows-1258)"],
+  ["shift_jis", "Japanese (Shift JIS)"],
+  ["euc-jp", "Japanese (EUC-JP)"],
+  ["gb18030", "Chinese, simplified (GB 18030)"],
+  ["big5", "Chinese, traditional (Big5)"],
+  ["euc-kr", "Korean (EUC-KR)"],
+  ["macintosh", "Western European (Mac)"],
+  ["utf-8", "Damaged Unicode (UTF-8)"],
+];
+
 /**
  * Null: it is no text. The text has no byte order mark. Only UTF-8 can be written back as it was.
  * @param {Uint8Array} bytes
@@ -22,7 +46,7 @@ function utf16Of(bytes) {
  */
 export function decodeText(bytes, isHead = false) {
   const utf16 = utf16Of(bytes);
-  for (const encoding of utf16 ? [utf16] : ["utf-8", "windows-1252"]) {
+  for (const encoding of utf16 ? [utf16] : ["utf-8", LEGACY_ENCODINGS[0][0]]) {
     try {
       const text = new TextDecoder(encoding, { fatal: true }).decode(bytes, { stream: isHead });
       return BINARY.test(text) ? null : { text, encoding };

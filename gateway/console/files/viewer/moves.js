@@ -30,7 +30,7 @@ export function listenForMoves(viewer, moves) {
     event.stopPropagation();
     if (isModified || event.shiftKey) return;
     if (key === "Escape") return moves.current.close();
-    if (target.matches("input, video, audio")) return;
+    if (target.matches("input, select, video, audio")) return;
     if (SCROLL_KEYS.includes(key) && !target.closest(".scrolls"))
       /** @type {HTMLElement | null} */ (viewer.querySelector(".scrolls"))?.focus();
     const by = { ArrowLeft: -1, ArrowRight: 1 }[key];

@@ -27,6 +27,14 @@ function shapeOf(page) {
   return Math.min(5, Math.max(0.2, height / width));
 }
 
+/** Whether the text has Chinese, Japanese or Korean that no font of this device can draw. @param {string} text */
+function lacksFont(text) {
+  const [letter] = text.match(/[\p{sc=Han}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Hangul}]/u) ?? [];
+  const pen = letter && document.createElement("canvas").getContext("2d");
+  // No font has a noncharacter.
+  return Boolean(pen && pen.measureText(letter).width === pen.measureText("\uffff").width);
+}
+
 /** @param {PDFPageProxy} page @param {HTMLElement} sheet @param {number} width @param {AbortSignal} signal */
 async function paint(page, sheet, width, signal) {
   const natural = page.getViewport({ scale: 1 });
@@ -57,7 +65,7 @@ async function paint(page, sheet, width, signal) {
 function Page({ pdf, number, width, usualShape, isNear }) {
   const sheet = useRef(/** @type {HTMLElement | null} */ (null));
   const [shape, setShape] = useState(usualShape);
-  const [hasFailed, setFailed] = useState(false);
+  const [problem, setProblem] = useState("");
   useLayoutEffect(() => {
     if (!isNear) return;
     const abort = new AbortController();
@@ -65,15 +73,17 @@ function Page({ pdf, number, width, usualShape, isNear }) {
       const page = await pdf.getPage(number);
       if (abort.signal.aborted || !sheet.current) return;
       setShape(shapeOf(page));
-      setFailed(false);
+      setProblem("");
       await paint(page, sheet.current, width, abort.signal);
+      if (lacksFont(sheet.current?.textContent ?? ""))
+        setProblem("This device has no font for this script. If you see boxes, open the file on another.");
     };
-    show().catch(() => abort.signal.aborted || setFailed(true));
+    show().catch(() => abort.signal.aborted || setProblem("This page could not be shown in full."));
     return () => abort.abort();
   }, [isNear, width]);
   return html`
     <div class="pdf-page" role="group" aria-label="Page ${number}" style=${{ width: `${width}px`, height: `${Math.round(width * shape)}px` }}>
-      <div ref=${sheet} />${hasFailed && notice("warn", "This page could not be shown in full.")}
+      <div ref=${sheet} />${problem && notice("warn", problem)}
     </div>`;
 }
 
