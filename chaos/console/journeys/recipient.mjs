@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { randomBytes } from "node:crypto";
-import { readdirSync, readFileSync } from "node:fs";
+import { chmodSync, readdirSync, readFileSync, utimesSync } from "node:fs";
 import { dirname, resolve } from "node:path";
 import {
   administrator,
@@ -21,6 +21,7 @@ import {
   recipient,
   sees,
   shareLink,
+  store,
   upload,
 } from "./harness.mjs";
 import { officeFiles, photos } from "./samples.mjs";
@@ -167,6 +168,23 @@ await journey({
     await link(page, "Download").click();
     await heading(page, "This link was used up");
     await check(page, "used-up");
+  },
+
+  async "a zip has empty folders, and the stored times and modes"() {
+    const script = localFile("kit/run.sh", "#!/bin/sh\n");
+    chmodSync(script, 0o750);
+    utimesSync(script, new Date("2019-03-04T05:06:08Z"), new Date("2019-03-04T05:06:08Z"));
+    await dfsctl("sync", "kit/", "dfs://team/kit/");
+    await store(ann, "/team/kit/Empty/", "");
+    const page = await recipient(await shareLink(ann, "/team/kit/"));
+    const zip = await download(page, link(page, "Download all"));
+    const list = `import sys, zipfile
+zip = zipfile.ZipFile(sys.argv[1])
+assert zip.testzip() is None
+for one in zip.infolist(): print(one.filename, oct(one.external_attr >> 16), *one.date_time)`;
+    const listed = execFileSync("python3", ["-c", list, zip]).toString();
+    assert.match(listed, /^kit\/Empty\/ 0o40755 /m);
+    assert.match(listed, /^kit\/run.sh 0o100750 2019 3 4 5 6 8$/m);
   },
 
   async "a link says when it expires, if it does"() {

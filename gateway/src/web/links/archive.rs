@@ -13,6 +13,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use chrono::{DateTime, Datelike as _, Timelike as _};
 use crc_fast::{CrcAlgorithm, Digest};
+use dfs_client::attributes::{DIRECTORY, REGULAR_FILE};
 
 /// The longest block of deflate that is not compressed.
 const BLOCK: u64 = 0xffff;
@@ -23,12 +24,14 @@ const MANY: u64 = 0xffff;
 /// Which version of the format a reader must know: 2.0, or 4.5 for zip64.
 const VERSION: u16 = 20;
 const VERSION_64: u16 = 45;
-/// The checksum and the sizes stand behind the content, and names are UTF-8.
-const FLAGS: u16 = (1 << 3) | (1 << 11);
+/// Flags: the checksum and the sizes stand behind the content; names are UTF-8.
+const SIZES_BEHIND: u16 = 1 << 3;
+const UTF8: u16 = 1 << 11;
+const STORED: u16 = 0;
 const DEFLATE: u16 = 8;
-/// An ordinary file that its owner may write, on Unix.
 const UNIX: u16 = 3 << 8;
-const FILE_MODE: u32 = 0o100_644 << 16;
+/// The attribute of a directory in MS-DOS.
+const DOS_DIRECTORY: u32 = 0x10;
 
 /// What was written so far, and the list of files that stands at the end.
 #[derive(Default)]
@@ -42,6 +45,7 @@ pub struct Archive {
 pub struct Entry {
     name: String,
     seconds: i64,
+    mode: u32,
     offset: u64,
     size: u64,
     /// Bytes of the content, and of the block, that are still to come.
@@ -60,22 +64,25 @@ impl Archive {
         self.list.len() as u64
     }
 
-    /// Begins a file, whose size must be known. Returns what stands before the content.
-    pub fn begin(&mut self, name: String, size: u64, unix_ms: u64) -> (Entry, Bytes) {
-        let seconds = i64::try_from(unix_ms / 1000).unwrap_or_default();
+    /// A folder, whose name ends with a slash. It is `stored`, and has no checksum behind it: not all programs expect content
+    /// there.
+    pub fn folder(&mut self, name: String, seconds: i64, permissions: u32) -> Bytes {
         let crc = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
-        let mut entry = Entry { name, seconds, offset: self.offset, size, left: size, in_block: 0, crc };
-        let mut head = BytesMut::new();
-        head.put_u32_le(0x0403_4b50);
-        head.put_u16_le(entry.version());
-        entry.put_method(&mut head);
-        // The checksum and the sizes are not known here.
-        head.put_u32_le(0);
-        let unknown = if entry.is_long() { LONG as u32 } else { 0 };
-        head.put_u32_le(unknown);
-        head.put_u32_le(unknown);
-        let more: &[u64] = if entry.is_long() { &[0, 0] } else { &[] };
-        entry.put_name(&mut head, more, |_| {});
+        let (offset, mode) = (self.offset, DIRECTORY | permissions);
+        let entry = Entry { name, seconds, mode, offset, size: 0, left: 0, in_block: 0, crc };
+        let head = entry.head();
+        self.offset += head.len() as u64;
+        self.enlist(&entry, 0);
+        head.freeze()
+    }
+
+    /// Begins a file, whose size must be known. Returns what stands before the content.
+    pub fn begin(&mut self, name: String, size: u64, seconds: i64, permissions: u32) -> (Entry, Bytes) {
+        let mode = REGULAR_FILE | permissions;
+        let crc = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
+        let mut entry =
+            Entry { name, seconds, mode, offset: self.offset, size, left: size, in_block: 0, crc };
+        let mut head = entry.head();
         // What follows is counted at the end of the file.
         self.offset += head.len() as u64;
         if size == 0 {
@@ -102,8 +109,13 @@ impl Archive {
                 tail.put_u32_le(size as u32);
             }
         }
+        self.enlist(&entry, crc);
+        self.offset += packed + tail.len() as u64;
+        Some(tail.freeze())
+    }
 
-        let list = &mut self.list;
+    fn enlist(&mut self, entry: &Entry, crc: u32) {
+        let (list, packed) = (&mut self.list, entry.packed());
         list.put_u32_le(0x0201_4b50);
         list.put_u16_le(UNIX | VERSION_64);
         list.put_u16_le(entry.version());
@@ -124,12 +136,10 @@ impl Archive {
         entry.put_name(list, &more, |list| {
             // No comment, the first disk, and not known to be text.
             list.put_bytes(0, 6);
-            list.put_u32_le(FILE_MODE);
+            list.put_u32_le((entry.mode << 16) | if entry.is_folder() { DOS_DIRECTORY } else { 0 });
             list.put_u32_le(entry.offset.min(LONG) as u32);
         });
         self.count += 1;
-        self.offset += packed + tail.len() as u64;
-        Some(tail.freeze())
     }
 
     /// The list of all files, with which a zip ends.
@@ -180,6 +190,25 @@ impl Entry {
         blocks
     }
 
+    fn head(&self) -> BytesMut {
+        let mut head = BytesMut::new();
+        head.put_u32_le(0x0403_4b50);
+        head.put_u16_le(self.version());
+        self.put_method(&mut head);
+        // The checksum and the sizes are not known here.
+        head.put_u32_le(0);
+        let unknown = if self.is_long() { LONG as u32 } else { 0 };
+        head.put_u32_le(unknown);
+        head.put_u32_le(unknown);
+        let more: &[u64] = if self.is_long() { &[0, 0] } else { &[] };
+        self.put_name(&mut head, more, |_| {});
+        head
+    }
+
+    fn is_folder(&self) -> bool {
+        self.mode & DIRECTORY != 0
+    }
+
     /// What stands before a block: whether it is the last one, and its length twice.
     fn next_block(&mut self) -> [u8; 5] {
         self.in_block = self.left.min(BLOCK);
@@ -190,7 +219,7 @@ impl Entry {
 
     /// The bytes of the content with its blocks.
     fn packed(&self) -> u64 {
-        self.size + 5 * self.size.div_ceil(BLOCK).max(1)
+        if self.is_folder() { 0 } else { self.size + 5 * self.size.div_ceil(BLOCK).max(1) }
     }
 
     fn is_long(&self) -> bool {
@@ -212,7 +241,8 @@ impl Entry {
             ),
             _ => ((1 << 5) | 1, 0),
         };
-        for field in [FLAGS, DEFLATE, of_day, date] {
+        let (flags, method) = if self.is_folder() { (UTF8, STORED) } else { (UTF8 | SIZES_BEHIND, DEFLATE) };
+        for field in [flags, method, of_day, date] {
             out.put_u16_le(field);
         }
     }
@@ -233,7 +263,7 @@ impl Entry {
         out.put_u16_le(0x5455);
         out.put_u16_le(5);
         out.put_u8(1);
-        out.put_u32_le(self.seconds as u32);
+        out.put_u32_le(self.seconds.clamp(i32::MIN.into(), u32::MAX.into()) as u32);
     }
 }
 
@@ -242,7 +272,7 @@ mod tests {
     use super::*;
 
     /// 2026-01-02T03:04:05Z
-    const TIME: u64 = 1_767_323_045_000;
+    const TIME: i64 = 1_767_323_045;
 
     fn joined(parts: Vec<Bytes>) -> Vec<u8> {
         parts.concat()
@@ -252,7 +282,7 @@ mod tests {
     #[test]
     fn a_small_zip_byte_by_byte() {
         let mut archive = Archive::default();
-        let (mut entry, head) = archive.begin("d/ä".into(), 5, TIME);
+        let (mut entry, head) = archive.begin("d/ä".into(), 5, TIME, 0o644);
         let mut out = head.to_vec();
         out.extend(joined(entry.blocks("hel".into())));
         out.extend(joined(entry.blocks("lo, too long".into())));
@@ -275,7 +305,7 @@ mod tests {
     fn content_of_any_length_ends_with_one_last_block() {
         for size in [0, 1, 0xfffe, 0xffff, 0x10000, 0x1fffe, 200_000] {
             let mut archive = Archive::default();
-            let (mut entry, head) = archive.begin("a".into(), size as u64, TIME);
+            let (mut entry, head) = archive.begin("a".into(), size as u64, TIME, 0o644);
             // An empty file has its block there already.
             let mut packed = head[40..].to_vec();
             let content: Vec<u8> = (0..size).map(|place| (place / 7) as u8).collect();
@@ -302,7 +332,7 @@ mod tests {
         let (mut archive, mut out, mut places) = (Archive::default(), Vec::new(), Vec::new());
         for (name, content) in [("a", "one"), ("b", ""), ("c", "three")] {
             places.push(out.len() as u32);
-            let (mut entry, head) = archive.begin(name.into(), content.len() as u64, TIME);
+            let (mut entry, head) = archive.begin(name.into(), content.len() as u64, TIME, 0o644);
             out.extend_from_slice(&head);
             out.extend(joined(entry.blocks(content.into())));
             out.extend_from_slice(&archive.end(entry).unwrap());
@@ -318,7 +348,7 @@ mod tests {
     #[test]
     fn a_file_that_is_cut_short_has_no_end() {
         let mut archive = Archive::default();
-        let (mut entry, _) = archive.begin("a".into(), 5, TIME);
+        let (mut entry, _) = archive.begin("a".into(), 5, TIME, 0o644);
         entry.blocks("hell".into());
         assert!(archive.end(entry).is_none());
     }
@@ -327,13 +357,13 @@ mod tests {
     #[test]
     fn long_files_and_many_files_have_long_fields() {
         let mut archive = Archive::default();
-        let (mut entry, head) = archive.begin("long".into(), LONG + 9, TIME);
+        let (mut entry, head) = archive.begin("long".into(), LONG + 9, TIME, 0o644);
         assert_eq!(head[18..26], [0xff; 8]);
         // As if all of the content had come.
         entry.left = 0;
         let tail = archive.end(entry).unwrap();
         assert_eq!((tail.len(), tail[16..24].to_vec()), (24, (LONG + 9).to_le_bytes().to_vec()));
-        let (entry, head) = archive.begin("behind".into(), 0, TIME);
+        let (entry, head) = archive.begin("behind".into(), 0, TIME, 0o644);
         assert_eq!(head[18..26], [0; 8], "it is short itself");
         let place = entry.offset;
         archive.end(entry).unwrap();
@@ -344,7 +374,7 @@ mod tests {
 
         let mut archive = Archive::default();
         for number in 0..MANY {
-            let (entry, _) = archive.begin(number.to_string(), 0, TIME);
+            let (entry, _) = archive.begin(number.to_string(), 0, TIME, 0o644);
             archive.end(entry).unwrap();
         }
         assert!(archive.finish().windows(4).any(|window| window == b"PK\x06\x06"));

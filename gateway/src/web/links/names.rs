@@ -24,10 +24,21 @@ impl Names {
     /// `path` is the key behind that of the folder. If a file or folder in it needs another name, that gets a beginning which
     /// follows from the old one, so that two do not become one.
     pub fn next(&mut self, path: &str) -> String {
+        let name = self.joined(path, path.is_empty() || path.ends_with('/'));
+        self.files.push(path.len());
+        name
+    }
+
+    /// The same for the marker of a folder, whose `path` is empty or ends with a slash. So does its name.
+    pub fn next_folder(&mut self, path: &str) -> String {
+        self.joined(path, false) + "/"
+    }
+
+    fn joined(&mut self, path: &str, has_empty_name: bool) -> String {
         while self.files.pop_if(|length| !path.starts_with(&self.last[..*length])).is_some() {}
         let (mut all, mut start) = (self.folder.clone(), 0);
         // Those of folders end with a slash, so a file and a folder do not get the same beginning.
-        let empty_name = (path.is_empty() || path.ends_with('/')).then_some("");
+        let empty_name = has_empty_name.then_some("");
         for with_slash in path.split_inclusive('/').chain(empty_name) {
             let name = with_slash.trim_end_matches('/');
             // Keys can make a folder of what is a file too. On a disk only one of the two has the name.
@@ -42,7 +53,6 @@ impl Names {
             start += with_slash.len();
         }
         path.clone_into(&mut self.last);
-        self.files.push(path.len());
         all
     }
 }
@@ -145,6 +155,16 @@ mod tests {
             assert!(!is_folder, "{path} became {name:?} in {given:?}");
             assert_eq!(*name == format!("d/{path}"), !path.starts_with("a/"), "{name:?}");
         }
+    }
+
+    #[test]
+    fn a_marker_has_the_name_of_its_folder() {
+        let mut names = Names::of("d");
+        assert_eq!([names.next_folder(""), names.next("a")], ["d/", "d/a"]);
+        let folder = names.next_folder("a/");
+        assert_ne!(folder, "d/a/");
+        assert_eq!(names.next("a/b"), format!("{folder}b"));
+        assert_eq!([names.next_folder("c/"), names.next("c/d")], ["d/c/", "d/c/d"]);
     }
 
     /// The folder `a:b` was called `a_b`, like the file beside it.

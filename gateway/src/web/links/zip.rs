@@ -5,6 +5,8 @@
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use dfs_client::attributes::{Attributes, directory_mode};
+use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::{Client, DfsError, ErrorCode, Listing, ReadRange, ReadStream};
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MIB};
@@ -105,6 +107,19 @@ pub async fn respond(folder: Folder, memory: &SharedMemory, method: &Method) -> 
     Ok(response)
 }
 
+/// A file of a zip, or a folder that has a marker.
+struct Member {
+    /// Below the folder.
+    path: String,
+    marker: Option<FileInfo>,
+}
+
+impl Member {
+    fn name(&self, names: &mut Names) -> String {
+        if self.marker.is_some() { names.next_folder(&self.path) } else { names.next(&self.path) }
+    }
+}
+
 /// The files of a zip in the order of their keys, a page at a time.
 struct Walk<'f> {
     folder: &'f Folder,
@@ -113,20 +128,20 @@ struct Walk<'f> {
 }
 
 impl Walk<'_> {
-    /// Paths below the folder. None at the end.
-    async fn next(&mut self) -> Result<Option<Vec<String>>, DfsError> {
+    /// None at the end.
+    async fn next(&mut self) -> Result<Option<Vec<Member>>, DfsError> {
         let folder = self.folder;
         loop {
             if let Some(listed) = &mut self.listed {
                 let entries = listed.next().await?;
                 if !entries.is_empty() {
-                    return Ok(Some(entries.iter().filter_map(|entry| folder.path_of(entry)).collect()));
+                    return Ok(Some(entries.into_iter().filter_map(|entry| folder.member(entry)).collect()));
                 }
                 self.listed = None;
             }
             match self.selected.next() {
                 Some(name) if name.ends_with('/') => self.listed = Some(folder.listed(name)),
-                Some(name) => return Ok(Some(vec![name.clone()])),
+                Some(name) => return Ok(Some(vec![Member { path: name.clone(), marker: None }])),
                 None => return Ok(None),
             }
         }
@@ -143,12 +158,11 @@ impl Folder {
         Listed::all(&self.client, &self.bucket, &format!("{}{subfolder}", self.prefix))
     }
 
-    /// The path of a file below the folder. None: it is the mark of an empty folder, as some S3 tools make it.
-    fn path_of(&self, entry: &Kind) -> Option<String> {
+    fn member(&self, entry: Kind) -> Option<Member> {
         let Kind::File(info) = entry else { return None };
-        let path = key_of(&info.path).strip_prefix(self.prefix.as_str())?;
-        let is_mark = info.size == 0 && (path.is_empty() || path.ends_with('/'));
-        (!is_mark).then(|| path.to_owned())
+        let path = key_of(&info.path).strip_prefix(self.prefix.as_str())?.to_owned();
+        let is_marker = info.size == 0 && (path.is_empty() || path.ends_with('/'));
+        Some(Member { path, marker: is_marker.then_some(info) })
     }
 
     fn selection_bytes(&self) -> u64 {
@@ -159,8 +173,9 @@ impl Folder {
     async fn list_bytes(&self) -> Result<u64, DfsError> {
         let (mut walk, mut names, mut bytes) = (self.walk(), Names::of(&self.name), 0);
         while bytes <= MOST {
-            let Some(paths) = walk.next().await? else { break };
-            bytes += paths.iter().map(|path| Archive::bytes_in_list(&names.next(path))).sum::<u64>();
+            let Some(members) = walk.next().await? else { break };
+            bytes +=
+                members.iter().map(|member| Archive::bytes_in_list(&member.name(&mut names))).sum::<u64>();
         }
         Ok(bytes)
     }
@@ -168,14 +183,22 @@ impl Folder {
     async fn write(&self, most: u64, out: &mpsc::Sender<Bytes>) -> Result<(), DfsError> {
         let (mut walk, mut names, mut archive) = (self.walk(), Names::of(&self.name), Archive::default());
         let mut last_read = None;
-        while let Some(paths) = walk.next().await? {
-            for path in paths {
-                let name = names.next(&path);
+        while let Some(members) = walk.next().await? {
+            for member in members {
+                let name = member.name(&mut names);
                 if archive.list_bytes() + Archive::bytes_in_list(&name) > most {
                     let message = "too many files came into the folder meanwhile";
                     return Err(DfsError::new(ErrorCode::LimitExceeded, message));
                 }
-                let path = format!("/{}/{}{path}", self.bucket, self.prefix);
+                let path = format!("/{}/{}{}", self.bucket, self.prefix, member.path);
+                if let Some(listed) = member.marker {
+                    // A listing has no attributes. Without them the folder still belongs into the zip.
+                    let marker = self.client.stat(&path).await.unwrap_or(listed);
+                    // Whoever unpacks it must be able to put its files there.
+                    let permissions = directory_mode(&marker).map_or(0o755, |mode| (mode & 0o777) | 0o700);
+                    written::send(out, archive.folder(name, mtime_seconds(&marker), permissions)).await?;
+                    continue;
+                }
                 match self.client.open_read(&path, ReadRange::default()).await {
                     Ok(content) => {
                         write_file(content, name, &mut archive, out).await?;
@@ -211,13 +234,22 @@ impl Folder {
     }
 }
 
+/// The time that `dfsctl sync`, the mount or rclone has stored, and else that of the upload.
+fn mtime_seconds(info: &FileInfo) -> i64 {
+    let stored =
+        Attributes::of(info).mtime_ns.and_then(|ns| i64::try_from(ns.div_euclid(1_000_000_000)).ok());
+    stored.unwrap_or_else(|| i64::try_from(info.last_modified_ms() / 1000).unwrap_or_default())
+}
+
 async fn write_file(
     mut content: ReadStream,
     name: String,
     archive: &mut Archive,
     out: &mpsc::Sender<Bytes>,
 ) -> Result<(), DfsError> {
-    let (mut entry, head) = archive.begin(name, content.info.size, content.info.last_modified_ms());
+    let info = &content.info;
+    let permissions = Attributes::of(info).mode.unwrap_or(0o644);
+    let (mut entry, head) = archive.begin(name, info.size, mtime_seconds(info), permissions);
     written::send(out, head).await?;
     while let Some(bytes) = content.next().await {
         for block in entry.blocks(bytes?) {
