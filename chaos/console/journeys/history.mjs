@@ -239,5 +239,8 @@ await journey({
     await open(admin, `file${FILM}`);
     await sees(admin, "It cannot be read in full");
     await check(admin, "unreadable");
+    await open(admin, "cluster");
+    await sees(admin, "Some files cannot be read.");
+    assert.match(await admin.locator(".findings li").first().innerText(), /chunks cannot be read/);
   },
 });

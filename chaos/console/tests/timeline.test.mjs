@@ -24,6 +24,16 @@ test("a coded file with dead nodes says what is left, and not its policy", () =>
   }
 });
 
+test("a file promises no more than the Cluster page", () => {
+  const chunk = { present: 3, wanted: 3, erasure: "", locations: [] };
+  assert.equal(redundancy(chunk, 2).text, "It survives the loss of 2 disks.");
+  assert.match(redundancy(chunk, 1).text, /cluster as a whole survives the loss of 1 disk\.$/);
+  assert.deepEqual(
+    [0, 1].map((disks) => redundancy(chunk, disks).tone),
+    ["warn", "ok"],
+  );
+});
+
 const stretch = (ok, fewestCopies, counts) => ({
   ok,
   fewestCopies,

@@ -72,6 +72,8 @@ pub fn evaluate(
     found.extend(maintenance::findings(status, now_ms));
     found.extend(versions::findings(status));
     maintenance::excuse(status, &mut found);
+    // Before the servers whose loss is its cause.
+    found.sort_by_key(|finding| finding.code != "chunks_unreadable");
     if let Some(rollback) = &status.rollback {
         found.retain(|finding| crate::rollback::keeps(rollback, finding));
         found.splice(..0, crate::rollback::findings(rollback, status));
@@ -132,6 +134,21 @@ mod tests {
                 assert!(finding.warning && finding.message.contains(*cause), "{finding:?}");
             }
         }
+    }
+
+    /// It was the sixth row, below each dead server.
+    #[test]
+    fn unreadable_data_comes_first() {
+        let mut status = crate::machines::tests::joined(&["a", "b", "c"]);
+        for node in &mut status.nodes {
+            (node.is_alive, node.state) = (false, v1::NodeState::Down.into());
+        }
+        status.unreadable_chunks = Some(2);
+        let findings = evaluate(&status, &HealthFacts::default(), Audience::Observer, 1).findings;
+        assert_eq!(
+            [findings[0].code.as_str(), findings[1].code.as_str()],
+            ["chunks_unreadable", "node_down"]
+        );
     }
 
     #[test]

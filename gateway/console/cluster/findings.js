@@ -48,10 +48,16 @@ export function healthCard(health) {
   const problems = findings.filter(({ warning }) => !warning).length;
   const warnings = findings.length - problems;
   const counts = [problems && plural(problems, "problem"), warnings && plural(warnings, "warning")].filter(Boolean);
+  const isUnreadable = findings.some(({ code }) => code === "chunks_unreadable");
+  const headline = isUnreadable
+    ? "Some files cannot be read."
+    : problems
+      ? "Needs attention."
+      : "Running, with warnings.";
   return html`
     <section class="card" aria-label="Findings">
       <p class="findings-headline ${problems ? "bad" : "warn"}" role=${problems ? "alert" : "status"}>
-        <strong>${problems ? "Needs attention." : "Running, with warnings."}</strong> ${counts.join(", ")}
+        <strong>${headline}</strong> ${counts.join(", ")}
       </p>
       ${findingList(findings)}
     </section>`;

@@ -65,6 +65,7 @@ function locationRow({ nodeId, nodeState, doubted, shard }, sites) {
 /** @param {{file: dfs.FileInfo, chunk: dfs.ChunkLocations}} props */
 function OnDisks({ file, chunk }) {
   const sites = useLoad(loadSites, []).data ?? new Map();
+  const status = useLoad(() => call("ClusterStatus", {}).catch(ignoring("permission_denied")), [], POLL_MS).data;
   const machines = new Set(chunk.locations.map(({ nodeId }) => sites.get(nodeId)?.machine));
   const notes = [
     chunk.erasure && codeText(chunk.erasure),
@@ -76,7 +77,7 @@ function OnDisks({ file, chunk }) {
       `This is the least safe of the file's ${plural(file.chunks, "part")}. Others may be on other disks.`,
   ].filter(Boolean);
   return html`
-    ${verdictNotice(redundancy(chunk))}
+    ${verdictNotice(redundancy(chunk, status?.health?.failuresSurvived?.disks))}
     ${h(Prove, { key: file.version, file, wanted: chunk.wanted })}
     <ul class="copies-list" aria-label="Disks">${chunk.locations.map((location) => locationRow(location, sites))}</ul>
     ${notes.length > 0 && html`<small>${notes.join(" ")}</small>`}`;

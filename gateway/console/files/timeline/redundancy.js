@@ -13,8 +13,12 @@ const copies = (present, wanted) =>
 const isReadable = ({ nodeState, doubted }) =>
   !doubted && nodeState !== "NODE_STATE_DOWN" && nodeState !== "NODE_STATE_REMOVED";
 
-/** Of the chunk with the fewest copies. @param {dfs.ChunkLocations} chunk @returns {Verdict} */
-export function redundancy({ present, wanted, erasure, locations }) {
+/**
+ * @param {dfs.ChunkLocations} chunk That with the fewest copies.
+ * @param {number} clusterDisks The figure of the Cluster page, which also counts metadata servers and disks that share a device.
+ * @returns {Verdict}
+ */
+export function redundancy({ present, wanted, erasure, locations }, clusterDisks = Infinity) {
   const title = copies(present, wanted);
   if (present === 0) {
     // Copies on a draining node do not count, but are read.
@@ -27,10 +31,12 @@ export function redundancy({ present, wanted, erasure, locations }) {
   const margin =
     present === 1
       ? "It depends on every disk that has it now."
-      : `It survives the loss of ${plural(present - 1, "disk")}.`;
+      : clusterDisks < present - 1
+        ? `It has ${plural(present - 1, "copy", "copies")} to spare, but the cluster as a whole survives the loss of ${plural(clusterDisks, "disk")}.`
+        : `It survives the loss of ${plural(present - 1, "disk")}.`;
   return present < wanted
     ? { tone: "warn", title, text: `It can be read, but is less safe than it should be. ${margin}` }
-    : { tone: present > 1 ? "ok" : "warn", title, text: margin };
+    : { tone: present > 1 && clusterDisks > 0 ? "ok" : "warn", title, text: margin };
 }
 
 /** @param {string} erasure Such as "4+2". */
