@@ -23,7 +23,7 @@ const VIEWS = {
   files: lazy(async () => (await import("./files/folder.js")).Folder),
   search: lazy(async () => (await import("./files/search.js")).Search),
   file: lazy(async () => (await import("./files/file.js")).FileView),
-  trash: lazy(async () => (await import("./files/trash.js")).Trash),
+  trash: lazy(async () => (await import("./files/trashes.js")).Trashes),
   history: lazy(async () => (await import("./files/history.js")).History),
   activity: lazy(async () => (await import("./files/activity.js")).Activity),
   settings: lazy(async () => (await import("./admin/bucket.js")).BucketSettings),
@@ -41,6 +41,7 @@ const VIEWS = {
 const SECTIONS = [
   ["buckets", "folder", "Files"],
   ["exposed", "share", "Shared"],
+  ["trash", "trash", "Trash"],
   ["keys", "user", "Account"],
 ];
 /** @type {Section[]} */
@@ -76,7 +77,7 @@ export function Shell({ user }) {
   const current = useStore(route);
   const [view, { path }] = [viewOf(current), current];
   const section = [...SECTIONS, ...ADMINISTRATION].find(([name]) => name === view) ?? SECTIONS[0];
-  useTitle(path ? shown(nameOf(path)) : section[2]);
+  useTitle(path.length > 1 ? shown(nameOf(path)) : section[2]);
   useLayoutEffect(() => {
     document.querySelector("main")?.focus({ preventScroll: true });
     return restoreScrolling();

@@ -119,6 +119,8 @@ await journey({
     await submit(jonas, "Create");
     await sees(jonas, "This folder is empty");
     await checkBoth(jonas, "empty");
+    await link(jonas.getByRole("navigation", { name: "Main" }), "Trash").click();
+    await sees(jonas, "Deleted files stay in the trash for 30 days");
   },
 
   async "the start page tells one's own buckets from those of others"() {
@@ -315,6 +317,40 @@ await journey({
     await press(carla, "Enter");
     await sees(carla, "Nothing found");
     await carla.setViewportSize(DESKTOP);
+  },
+
+  async "the start page searches all buckets and shared folders, as people type"() {
+    await api(bob, "CreateBucket", { name: "letters" });
+    await api(ann, "CreateBucket", { name: "private" });
+    await api(ann, "ShareFolder", { path: "/private/Trips/", with: "bob", actions: 79 });
+    await store(bob, "/letters/2026 Müller.pdf", "x");
+    for (const name of ["Trips/Müller in İstanbul.pdf", "Trips/Müller.pdf.bak", "Müller's salary.pdf"])
+      await store(ann, `/private/${name}`, "x");
+    for (const [text, found] of [
+      ["istanbul muller", ["Müller in İstanbul.pdf"]],
+      ["muller *.pdf", ["2026 Müller.pdf", "Müller in İstanbul.pdf"]],
+    ]) {
+      await visit(bob, "buckets");
+      await bob.getByRole("heading", { name: "All files" }).waitFor();
+      await checkBoth(bob, "start-search");
+      await bob.getByRole("searchbox", { name: "Search all files" }).fill(text);
+      await press(bob, "Enter");
+      await sees(bob, new RegExp(`^${found.length} results? in`));
+      assert.deepEqual((await names(bob)).sort(), found);
+    }
+    await checkBoth(bob, "search-all");
+    await link(bob, "in private/Trips").click();
+    await bob.getByRole("heading", { name: "Trips" }).waitFor();
+  },
+
+  async "Trash in the navigation leads to each trash that its user may open"() {
+    await api(bob, "Delete", { file: { path: "/private/Trips/Müller.pdf.bak" } });
+    for (const page of [bob, carla]) await link(page.getByRole("navigation", { name: "Main" }), "Trash").click();
+    await sees(carla, "You have no trash");
+    await link(region(bob, "Shared with you"), "team").waitFor();
+    await checkBoth(bob, "trashes");
+    await link(bob, "Trips").click();
+    await button(bob, "Restore Müller.pdf.bak").waitFor();
   },
 
   async "a long search shows its progress, stops and continues"() {

@@ -3,7 +3,8 @@
 use std::io::{IsTerminal as _, Write as _};
 
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::{Client, v1};
+use dfs_client::{Client, ErrorCode, v1};
+use dfs_types::ids::hex;
 use dfs_types::limits::MAX_LIST_ENTRIES;
 use serde_json::json;
 
@@ -15,21 +16,30 @@ use crate::{CliError, Context, format};
 const EXAMPLES: &str = "\
 Examples:
   dfsctl find dfs://docs/ invoice                  also Invoice-7.pdf and the folder INVOICES/
+  dfsctl find dfs://docs/ muller 2026              also \"2026 Müller.odt\"
+  dfsctl find dfs:// '*.pdf'                       in all your buckets, and the folders that are shared with you
   dfsctl find --limit 20 dfs://docs/2026/ .pdf     prints a cursor if the search is not at its end
-  dfsctl find --output json dfs://docs/ .pdf | jq -r '.entries[].path // empty'
+  dfsctl find --exact --output json dfs://docs/ .pdf | jq -r '.entries[].path // empty'
 
-TEXT is no pattern: * and ? stand for themselves. The exit code is 0 also if nothing matches.";
+A name must have all words, in any order. Case and accents do not count, and * stands for any text. The exit code is 0 also
+if nothing matches.";
 
-/// Find files and folders by a part of their name, in any case
+/// Stands for all that the caller can list.
+const EVERYWHERE: &str = "dfs://";
+
+/// Find files and folders by parts of their name
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct FindArgs {
-    /// dfs://BUCKET/PREFIX
+    /// dfs://BUCKET/PREFIX, or dfs:// for all that you can list
     #[arg(value_name = "ADDRESS")]
     address: String,
-    /// A part of a name
-    #[arg(value_name = "TEXT")]
-    text: String,
+    /// Parts of a name
+    #[arg(value_name = "TEXT", required = true)]
+    text: Vec<String>,
+    /// A name must contain TEXT as it stands, except for case: accents count, and * stands for itself
+    #[arg(long)]
+    exact: bool,
     /// Stop after about so many matches
     #[arg(long, value_name = "N", value_parser = crate::flag_values::count(1..=u32::MAX))]
     limit: Option<u32>,
@@ -42,13 +52,16 @@ pub(crate) struct FindArgs {
 }
 
 pub(crate) async fn run(args: FindArgs, context: &Context) -> Result<(), CliError> {
-    let address = Address::parse(&args.address)?;
+    let address = (args.address != EVERYWHERE).then(|| Address::parse(&args.address)).transpose()?;
     let client = context.client().await?;
     let mut search = Search { cursor: args.cursor.clone().unwrap_or_default(), matches: 0, searched: 0 };
-    let outcome = search.run(&client, &address, &args, context).await;
+    let outcome = match &address {
+        Some(address) => search.run(&client, address, "", &args, context).await,
+        None => search.run_everywhere(&client, &args, context).await,
+    };
     let rest = Some(search.cursor.as_str()).filter(|cursor| !cursor.is_empty());
-    let is_missing = search.searched == 0 && args.cursor.is_none() && !address.key.is_empty();
-    if outcome.is_ok() && is_missing {
+    let is_missing = outcome.is_ok() && search.searched == 0 && args.cursor.is_none();
+    if let Some(address) = address.filter(|address| is_missing && !address.key.is_empty()) {
         return Err(nothing_under(&address));
     }
     if context.output.is_json() && (outcome.is_ok() || search.searched > 0) {
@@ -72,10 +85,51 @@ struct Search {
 }
 
 impl Search {
+    /// Its cursor is the path of a bucket or folder in hex, a dot, and the cursor in there.
+    async fn run_everywhere(
+        &mut self,
+        client: &Client,
+        args: &FindArgs,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        let first = match self.cursor.split_once('.') {
+            Some((first, _)) => format!("{first}."),
+            None if self.cursor.is_empty() => String::new(),
+            None => return Err(CliError::usage("this cursor is from a search of another address")),
+        };
+        let refusals = [ErrorCode::PermissionDenied, ErrorCode::BucketNotFound].map(ErrorCode::as_str);
+        let mut failure = None;
+        for path in listable(client).await? {
+            let mark = format!("{}.", hex(path.as_bytes()));
+            if mark < first {
+                continue;
+            }
+            if mark != first {
+                self.cursor.clone_from(&mark);
+            }
+            match self.run(client, &Address::parse(&path)?, &mark, args, context).await {
+                Ok(()) if self.cursor.is_empty() => {}
+                // A bucket can be shared for writing alone, or by a policy for some prefixes.
+                Err(error) if refusals.contains(&error.code) => {
+                    context.output.warning(format::printable(&format!(
+                        "dfs:/{path} was not searched: {}",
+                        error.message
+                    )));
+                    failure = Some(CliError::failed("not everything was searched"));
+                }
+                stopped => return stopped.and(failure.map_or(Ok(()), Err)),
+            }
+        }
+        self.cursor.clear();
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Its cursors begin with `mark`.
     async fn run(
         &mut self,
         client: &Client,
         address: &Address,
+        mark: &str,
         args: &FindArgs,
         context: &Context,
     ) -> Result<(), CliError> {
@@ -85,8 +139,9 @@ impl Search {
             let request = v1::FindNamesRequest {
                 bucket: address.bucket.clone(),
                 prefix: address.prefix(),
-                text: args.text.clone(),
-                cursor: self.cursor.clone(),
+                text: args.text.join(" "),
+                loose: !args.exact,
+                cursor: self.cursor[mark.len()..].to_owned(),
                 limit: (most - self.matches).min(MAX_LIST_ENTRIES.into()) as u32,
             };
             let page = client.find(request).await?;
@@ -110,14 +165,25 @@ impl Search {
             }
             write_out(&lines)?;
             self.searched += u64::from(page.searched);
-            self.cursor = page.next_cursor;
-            if self.cursor.is_empty() {
+            if page.next_cursor.is_empty() {
+                self.cursor.clear();
                 break;
             }
+            self.cursor = format!("{mark}{}", page.next_cursor);
             context.set_interrupt_message(format!("interrupted; {}", how_to_go_on(&self.cursor)));
         }
         Ok(())
     }
+}
+
+/// The caller's buckets and shared folders, sorted, and none inside another.
+async fn listable(client: &Client) -> Result<Vec<String>, CliError> {
+    let buckets = client.buckets().await?.into_iter().map(|bucket| format!("/{}/", bucket.name));
+    let mut paths: Vec<String> =
+        buckets.chain(client.shared_folders().await?.into_iter().map(|folder| folder.path)).collect();
+    paths.sort_unstable();
+    paths.dedup_by(|inner, outer| inner.starts_with(outer.as_str()));
+    Ok(paths)
 }
 
 fn how_to_go_on(cursor: &str) -> String {

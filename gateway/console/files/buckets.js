@@ -2,23 +2,25 @@
 import { h } from "preact";
 import { useState } from "preact/hooks";
 import { account, call, hasCode, isAdmin } from "../lib/api.js";
-import { bytes, count, plural, policyName } from "../lib/format.js";
+import { bytes, count, DAY_MS, plural, policyName } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { compareNames } from "../lib/order.js";
 import { href, nameOf, parentOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { field } from "../ui/forms.js";
-import { fileIcon, icon } from "../ui/icons.js";
+import { fileIcon } from "../ui/icons.js";
 import { formDialog } from "../ui/overlays.js";
-import { button, emptyState, meter, notice, pageHeader, pager, userText, whenLoaded } from "../ui/widgets.js";
+import { button, emptyState, meter, notice, pager, userText, whenLoaded } from "../ui/widgets.js";
 import { bucketName } from "./list/bucket-name.js";
 import { sharedFolders } from "./list/shared.js";
+import { SearchField } from "./list/toolbar.js";
 import { PAGE_ROWS } from "./listing.js";
-
-/** @import { Children } from "../lib/html.js" */
+import { bucketIcon, line, section, tile } from "./tiles.js";
 
 /** No change feed tells of buckets. */
 const POLL_MS = 5000;
+/** People notice a loss later than the programs for which the default of one day is meant. */
+const TRASH_DAYS = 30;
 const NAME_ADVICE = "use some letters from a to z, or digits";
 
 function NameField() {
@@ -41,27 +43,13 @@ function createBucket() {
     async submit(values) {
       const name = bucketName(values.name);
       if (!name) throw new Error(NAME_ADVICE);
-      await call("CreateBucket", { name }).catch((error) => {
+      await call("CreateBucket", { name, keepMs: String(TRASH_DAYS * DAY_MS) }).catch((error) => {
         if (!hasCode(error, "already_exists")) throw error;
         throw new Error(`the name ${name} is taken. All users share these names: try adding your own`);
       });
       location.hash = href("files", `/${name}/`);
     },
   });
-}
-
-/** What is false is left out. @param {Children[]} details */
-function line(details) {
-  const said = details.filter(Boolean).map((detail, index) => [index > 0 && " · ", detail]);
-  return said.length > 0 && html`<small>${said}</small>`;
-}
-
-/** @param {string} path @param {Children} symbol @param {Children[]} lines */
-function tile(path, symbol, lines) {
-  return html`
-    <li key=${path}>
-      ${symbol}<div><a href=${href("files", path)}>${userText(nameOf(path))}</a>${lines}</div>
-    </li>`;
 }
 
 /** @param {dfs.Bucket} bucket */
@@ -72,7 +60,7 @@ function bucketTile(bucket) {
   const { name, ownerName, usage, policy } = bucket;
   const [stored, limit] = [Number(usage?.stored?.bytes ?? 0), usage?.quota?.bytes];
   const size = `${bytes(stored)}${limit ? ` of ${bytes(limit)}` : ""}`;
-  return tile(`/${name}/`, html`<span class="file-icon kind-folder">${icon("bucket")}</span>`, [
+  return tile(`/${name}/`, bucketIcon(), [
     line([!isOwn(bucket) && [isAdmin() ? "Owned by " : "From ", userText(ownerName)], isAdmin() && policyName(policy)]),
     usage && line([plural(usage.stored?.files ?? 0, "file"), size]),
     limit && meter(`Quota of ${name} used`, stored, Number(limit)),
@@ -85,11 +73,6 @@ function folderTile({ path, ownerName, rights }) {
   const origin = html`<small>In ${userText(parentOf(path).slice(1, -1))}</small>`;
   return tile(path, fileIcon(path), [line([["From ", userText(ownerName)], access]), origin]);
 }
-
-/** @param {string} title @param {Children[]} tiles */
-const section = (title, tiles) =>
-  tiles.length > 0 &&
-  html`<section class="start-section" aria-label=${title}><h2>${title}</h2><ul>${tiles}</ul></section>`;
 
 /** An administrator sees all buckets, shared or not. @param {dfs.Bucket[]} buckets @param {dfs.SharedFolder[]} folders */
 function sections(buckets, folders) {
@@ -131,5 +114,10 @@ export function Buckets({ query: { cursor } }) {
     return [sections(buckets, shared.folders), cut, pages];
   });
   const create = mayCreate && button("New bucket", createBucket, { icon: "plus", kind: hasBuckets ? "primary" : "" });
-  return [pageHeader("All files", null, create), lists];
+  const header = html`
+    <header class="list-header">
+      <div class="list-title"><h1>All files</h1></div>
+      ${h(SearchField, { path: "/" })}<div class="row">${create}</div>
+    </header>`;
+  return [header, lists];
 }

@@ -20,18 +20,21 @@ export const entryOf = (path, info) => ({ path, name: nameOf(path), isFolder: !i
 export const entriesOf = (bucket, listed) =>
   listed.map(({ file, commonPrefix }) => entryOf(file?.path ?? `/${bucket}/${commonPrefix}`, file));
 
-/** Older servers do not say. They refuse what is not allowed. @type {dfs.Rights} */
-const ALL_RIGHTS = {
-  read: true,
-  write: true,
-  delete: true,
-  versions: true,
-  purge: true,
-  share: true,
-  link: true,
-  publish: true,
-  manage: true,
-};
+/** @type {(is: boolean) => dfs.Rights} */
+export const everyRight = (is) => ({
+  read: is,
+  write: is,
+  delete: is,
+  versions: is,
+  purge: is,
+  share: is,
+  link: is,
+  publish: is,
+  manage: is,
+});
+
+/** Older servers do not say. They refuse what is not allowed. */
+const ALL_RIGHTS = everyRight(true);
 
 /**
  * Up to `request.limit` entries. They have all changes up to `position`.

@@ -1,15 +1,16 @@
-// Files and folders at any depth below a folder, by a part of their name.
+// Files and folders at any depth below a folder, or below "/" in all that the user can list, by parts of their name.
 import { h } from "preact";
 import { useLayoutEffect, useState } from "preact/hooks";
-import { errorText, plural } from "../lib/format.js";
+import { errorText, plural, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href, nameOf, parentOf } from "../lib/route.js";
 import { useLoad, useStore } from "../lib/state.js";
 import { button, emptyState, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { Finder } from "./list/finder.js";
 import { EntryList } from "./list/list.js";
+import { allPlaces } from "./list/shared.js";
 import { LayoutSwitch, SearchField } from "./list/toolbar.js";
-import { breadcrumbs, listPage, refusal } from "./listing.js";
+import { breadcrumbs, everyRight, listPage, refusal } from "./listing.js";
 
 /** @import { Route } from "../lib/route.js" */
 
@@ -34,11 +35,11 @@ function progressLine(finder) {
     </header>`;
 }
 
-/** @param {{route: Route, text: string, rights: dfs.Rights}} props */
-function Results({ route, text, rights }) {
+/** @param {{route: Route, places: string[], text: string, rights: dfs.Rights}} props */
+function Results({ route, places, text, rights }) {
   const { path } = route;
-  const [finder] = useState(() => new Finder(path, text));
-  const { state, entries, isStale, error } = useStore(finder.progress);
+  const [finder] = useState(() => new Finder(places, text));
+  const { state, entries, refused, isStale, error } = useStore(finder.progress);
   useLayoutEffect(() => {
     finder.resume();
     return () => finder.stop();
@@ -53,30 +54,49 @@ function Results({ route, text, rights }) {
   const list = entries.length
     ? h(EntryList, { route, entries, rights, extent: state === "running" ? "loading" : "whole", noteOf, sought: text })
     : state === "finished" &&
-      emptyState("search", "Nothing found", html`No name here or in a subfolder contains “${userText(text)}”.`);
+      emptyState(
+        "search",
+        "Nothing found",
+        html`No name ${path === "/" ? "in your files" : "here or in a subfolder"} matches “${userText(text)}”.`,
+      );
   const again = button("Search again", () => finder.restart());
   return [
     progressLine(finder),
     error ? notice("bad", errorText(error)) : null,
+    refused.length > 0 && notice("warn", `Not searched, because you may not list them: ${shown(refused.join(", "))}`),
     isStale && notice("info", "Files have changed since this search began.", again),
     list,
   ];
+}
+
+/** Rights differ between places, so a search of all offers no changes. @param {string} path @param {AbortSignal} signal */
+async function loadScope(path, signal) {
+  if (path === "/") return { ...(await allPlaces()), rights: everyRight(false) };
+  return { paths: [path], more: false, rights: (await listPage(path, { limit: 1 }, signal)).rights };
 }
 
 /** @param {Route} route */
 export function Search({ view, path: typed, query }) {
   const path = typed.endsWith("/") ? typed : `${typed}/`;
   const text = query.q?.trim() ?? "";
-  const loaded = useLoad((signal) => listPage(path, { limit: 1 }, signal), []);
-  const results = whenLoaded(loaded, ({ rights }) =>
-    text && !text.includes("/")
-      ? h(Results, { key: text, route: { view, path, query }, text, rights })
-      : emptyState(
-          "search",
-          "Search by name",
-          "Type a part of one name, without a slash. Subfolders are searched too.",
+  const loaded = useLoad((signal) => loadScope(path, signal), []);
+  const results = whenLoaded(loaded, ({ paths, more, rights }) => {
+    if (!paths.length) return emptyState("search", "Nothing found", "You have no files yet.");
+    if (!text || text.includes("/"))
+      return emptyState(
+        "search",
+        "Search by name",
+        "Type parts of one name, or *.pdf, without a slash. Subfolders are searched too.",
+      );
+    return [
+      more &&
+        notice(
+          "warn",
+          `Only the first ${plural(paths.length, "bucket or folder", "buckets and folders")} are searched.`,
         ),
-  );
+      h(Results, { key: text, route: { view, path, query }, places: paths, text, rights }),
+    ];
+  });
   return html`
     ${breadcrumbs(path, true)}
     <header class="list-header">

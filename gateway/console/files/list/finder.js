@@ -1,5 +1,5 @@
 // A search by name, which the server does in steps. It pauses by itself, so that a forgotten tab does not scan a whole bucket.
-import { call } from "../../lib/api.js";
+import { call, ignoring } from "../../lib/api.js";
 import { bucketOf, keyOf } from "../../lib/route.js";
 import { Store } from "../../lib/state.js";
 import { entriesOf } from "../listing.js";
@@ -10,6 +10,7 @@ import { entriesOf } from "../listing.js";
  * @property {"running" | "paused" | "finished" | "full"} state
  * @property {Entry[]} entries
  * @property {number} searched
+ * @property {string[]} refused The places that the user may not list.
  * @property {boolean} [isStale] Files have changed since it began.
  * @property {unknown} [error] Why it has paused.
  */
@@ -20,15 +21,18 @@ const ROUND_CALLS = 50;
 const ROUND_RESULTS = 1000;
 
 export class Finder {
-  progress = new Store(/** @type {Progress} */ ({ state: "running", entries: [], searched: 0 }));
+  progress = new Store(/** @type {Progress} */ ({ state: "running", entries: [], searched: 0, refused: [] }));
+  /** Of `places`. */
+  #index = 0;
   #cursor = "";
   #position = "";
   #calls = 0;
   #round = new AbortController();
 
-  /** @param {string} path @param {string} text */
-  constructor(path, text) {
-    this.request = { bucket: bucketOf(path), prefix: keyOf(path), text };
+  /** @param {string[]} places Folders, none inside another. @param {string} text */
+  constructor(places, text) {
+    this.places = places;
+    this.text = text;
   }
 
   /** @param {Partial<Progress>} change */
@@ -43,7 +47,7 @@ export class Finder {
 
   /** What was found stays on the screen until the first response. */
   restart() {
-    [this.#cursor, this.#position, this.#calls] = ["", "", 0];
+    [this.#index, this.#cursor, this.#position, this.#calls] = [0, "", "", 0];
     return this.resume();
   }
 
@@ -51,19 +55,27 @@ export class Finder {
     this.#round.abort();
     this.#round = new AbortController();
     const { signal } = this.#round;
-    this.#update({ state: "running", error: undefined, ...(!this.#cursor && { isStale: false }) });
+    this.#update({ state: "running", error: undefined, ...(!this.#calls && { isStale: false }) });
     try {
-      for (let [calls, found] = [0, 0]; calls < ROUND_CALLS && found < ROUND_RESULTS; calls++) {
-        const page = await call("FindNames", { ...this.request, cursor: this.#cursor });
+      for (let [calls, found] = [0, 0]; calls < ROUND_CALLS && found < ROUND_RESULTS; ) {
+        const place = this.places[this.#index];
+        const bucket = bucketOf(place);
+        const request = { bucket, prefix: keyOf(place), text: this.text, loose: true, cursor: this.#cursor };
+        const skipped = this.places.length > 1 ? ["permission_denied", "bucket_not_found"] : [];
+        const page = await call("FindNames", request).catch(ignoring(...skipped));
         if (signal.aborted) return;
-        const before = this.#cursor ? this.progress.value : { entries: [], searched: 0 };
-        const entries = [...before.entries, ...entriesOf(this.request.bucket, page.entries)];
-        this.#cursor = page.nextCursor;
-        this.#position ||= page.position;
+        const before = this.#calls ? this.progress.value : { entries: [], searched: 0, refused: [] };
+        const entries = [...before.entries, ...entriesOf(bucket, page?.entries ?? [])];
+        const refused = page ? before.refused : [...before.refused, place];
+        this.#cursor = page?.nextCursor ?? "";
+        if (this.#cursor) calls++;
+        else this.#index++;
+        this.#position ||= page?.position ?? "";
         this.#calls++;
-        found += page.entries.length;
-        const state = !page.nextCursor ? "finished" : entries.length >= MAX_RESULTS ? "full" : "running";
-        this.#update({ state, entries, searched: before.searched + page.searched });
+        found += page?.entries.length ?? 0;
+        const isAtEnd = this.#index === this.places.length;
+        const state = isAtEnd ? "finished" : entries.length >= MAX_RESULTS ? "full" : "running";
+        this.#update({ state, entries, refused, searched: before.searched + (page?.searched ?? 0) });
         if (state !== "running") return;
       }
       this.stop();
@@ -77,7 +89,8 @@ export class Finder {
     const { state, isStale } = this.progress.value;
     if (!this.#position || isStale) return;
     if (state === "finished" && this.#calls === 1) return this.restart();
-    const { bucket, prefix } = this.request;
+    if (this.places.length > 1) return;
+    const [bucket, prefix] = [bucketOf(this.places[0]), keyOf(this.places[0])];
     const { changes } = await call("ListChanges", { bucket, prefix, after: this.#position, limit: 1 });
     if (changes.length) this.#update({ isStale: true });
   }

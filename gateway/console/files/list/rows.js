@@ -52,14 +52,13 @@ export function columnTitles(checkbox, order) {
     </div>`;
 }
 
-/** @param {string} name @param {string} [sought] */
+/** Marks the words of the search that the name has as they were typed. @param {string} name @param {string} [sought] */
 function highlighted(name, sought) {
-  const [text, lower] = [shown(name), shown(name).toLowerCase()];
-  // A few letters are longer in lower case, which would shift the mark.
-  const at = sought && lower.length === text.length ? lower.indexOf(sought.toLowerCase()) : -1;
-  if (!sought || at < 0) return userText(name);
-  const end = at + sought.length;
-  return html`<bdi>${text.slice(0, at)}<mark>${text.slice(at, end)}</mark>${text.slice(end)}</bdi>`;
+  const words = (sought ?? "").split(/[\s*]+/).filter(Boolean);
+  if (!words.length) return userText(name);
+  const literals = words.map((word) => word.replace(/[\\^$.+?()[\]{}|]/g, "\\$&"));
+  const parts = shown(name).split(new RegExp(`(${literals.join("|")})`, "iu"));
+  return html`<bdi>${parts.map((part, index) => (index % 2 ? html`<mark>${part}</mark>` : part))}</bdi>`;
 }
 
 /** The list handles its events, by `data-index`. @param {Entry} entry @param {number} index @param {object} style @param {RowsProps} props */
@@ -82,7 +81,7 @@ function row(entry, index, style, props) {
       </div>
       <div role="gridcell" class="cell-size">${info && bytes(info.size)}</div>
       <div role="gridcell" class="cell-modified">${info && date(info.updatedUnixMs)}</div>
-      <div role="gridcell" class="cell-by">${info && userText(info.ownerName)}</div>
+      <div role="gridcell" class="cell-by">${info && userText(info.byLink ? "A visitor" : info.ownerName)}</div>
       <div role="gridcell" class="cell-menu">${menuButton(`Actions for ${name}`, () => menuOf(entry), { tabindex: -1 })}</div>
     </div>`;
 }

@@ -18,6 +18,24 @@ export async function sharedFolders() {
   return { folders, more: Boolean(cursor) };
 }
 
+/** The user's buckets, and the shared folders outside them. `more`: there were too many to name all. */
+export async function allPlaces() {
+  /** @type {dfs.Bucket[]} */
+  const buckets = [];
+  let [cursor, pages] = ["", 0];
+  do {
+    const page = await call("ListBuckets", { cursor });
+    buckets.push(...page.buckets);
+    cursor = page.nextCursor;
+  } while (cursor && ++pages < MAX_PAGES);
+  const shared = await sharedFolders();
+  const all = [...buckets.map(({ name }) => `/${name}/`), ...shared.folders.map(({ path }) => path)].sort();
+  /** @type {string[]} */
+  const paths = [];
+  for (const path of all) if (!paths.length || !path.startsWith(paths[paths.length - 1])) paths.push(path);
+  return { buckets, folders: shared.folders, paths, more: shared.more || Boolean(cursor) };
+}
+
 /** The shared folders in buckets that the user cannot list. A refused listing would say so too, but in the audit log. */
 async function readRoots() {
   const paths = (await sharedFolders()).folders.map(({ path }) => path);

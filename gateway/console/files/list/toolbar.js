@@ -20,6 +20,7 @@ export function SearchField({ path, text = "" }) {
     input.current?.focus();
     input.current?.select();
   });
+  const label = path === "/" ? "Search all files" : "Search in this folder";
   /** @param {SubmitEvent} event */
   const onSubmit = (event) => {
     event.preventDefault();
@@ -29,7 +30,7 @@ export function SearchField({ path, text = "" }) {
   return html`
     <form role="search" class="list-search" onSubmit=${onSubmit}>
       ${icon("search")}
-      <input ref=${input} type="search" aria-label="Search in this folder" placeholder="Search in this folder" aria-keyshortcuts="/"
+      <input ref=${input} type="search" aria-label=${label} placeholder=${label} aria-keyshortcuts="/"
         autocomplete="off" autocapitalize="none" />
     </form>`;
 }

@@ -5,19 +5,14 @@
 use std::fmt;
 use std::str::FromStr;
 
-use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{DfsError, ErrorCode};
-use unicase::UniCase;
-use unicode_normalization::UnicodeNormalization as _;
 
-use super::{ListParams, Listed, Listing, RowBudget};
+use super::{ListParams, Listed, Listing, NamePattern, RowBudget};
 use crate::authz::Authorized;
 use crate::kv::KvRead;
 
 /// A call ends with the page of the listing that reaches so many rows more than its [`RowBudget`].
 const FIND_EXTRA_ROWS: u32 = 12_500;
-/// Joiners and variation selectors only change how their neighbours look, and many keyboards lack them or add them unasked.
-const SHAPING: [char; 4] = ['\u{200c}', '\u{200d}', '\u{fe0e}', '\u{fe0f}'];
 
 /// Where a search goes on. It can name a deleted file, so callers get it sealed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -39,22 +34,22 @@ pub struct FindPage {
 }
 
 impl Authorized<Listing> {
-    /// Ends with the key that reaches `limit` entries. Errors: `invalid_argument` for a text that no name can have.
+    /// Ends with the key that reaches `limit` entries.
     pub fn find(
         &self,
         kv: &dyn KvRead,
-        text: &str,
+        wanted: &NamePattern,
         from: FindCursor,
         limit: usize,
         budget: RowBudget,
     ) -> Result<FindPage, DfsError> {
-        self.find_bounded(kv, &wanted(text)?, from, limit, budget, budget.rows() + FIND_EXTRA_ROWS)
+        self.find_bounded(kv, wanted, from, limit, budget, budget.rows() + FIND_EXTRA_ROWS)
     }
 
     fn find_bounded(
         &self,
         kv: &dyn KvRead,
-        wanted: &str,
+        wanted: &NamePattern,
         from: FindCursor,
         limit: usize,
         budget: RowBudget,
@@ -77,9 +72,11 @@ impl Authorized<Listing> {
                 let (mut end, mut is_match) = (names_start, false);
                 for name in key[names_start..].split_inclusive('/') {
                     end += name.len();
-                    if !name.ends_with('/') {
-                        is_match = caseless(name).contains(wanted);
-                    } else if !last_key.starts_with(&key[..end]) && caseless(name).contains(wanted) {
+                    let Some(folder) = name.strip_suffix('/') else {
+                        is_match = wanted.matches(name);
+                        break;
+                    };
+                    if !last_key.starts_with(&key[..end]) && wanted.matches(folder) {
                         // The keys of a folder are adjacent, so this is its first one.
                         found.entries.push(Listed::CommonPrefix(key[..end].to_owned()));
                     }
@@ -98,30 +95,6 @@ impl Authorized<Listing> {
         found.next = Some(FindCursor { last_key, list_cursor });
         Ok(found)
     }
-}
-
-fn wanted(text: &str) -> Result<String, DfsError> {
-    let text = text.trim_matches(|c: char| c.is_whitespace() || SHAPING.contains(&c));
-    let problem = if text.is_empty() {
-        "give a part of a name to search for".to_owned()
-    } else if text.contains('/') {
-        "a name has no slash: search inside the folder, for a part of one name".to_owned()
-    } else if text.len() > MAX_KEY_BYTES {
-        format!("a name has at most {MAX_KEY_BYTES} bytes: search for a shorter text")
-    } else {
-        return Ok(caseless(text));
-    };
-    Err(DfsError::new(ErrorCode::InvalidArgument, problem))
-}
-
-/// Unicode's canonical caseless form without [`SHAPING`], composed again so that `e` is no part of `é`.
-fn caseless(name: &str) -> String {
-    if name.is_ascii() {
-        return name.to_ascii_lowercase();
-    }
-    let decomposed: String = name.chars().filter(|c| !SHAPING.contains(c)).nfd().collect();
-    let folded = UniCase::new(decomposed).to_folded_case();
-    folded.as_str().nfc().collect()
 }
 
 impl fmt::Display for FindCursor {
@@ -168,12 +141,24 @@ mod tests {
     /// All that is found, and in how many calls.
     fn search(kv: &MemoryKv, prefix: &str, text: &str, limit: usize) -> (Vec<String>, usize) {
         let bucket = v1::BucketRow::default();
-        let listing = Authorized::system(Listing { bucket, bucket_id: BUCKET, prefix: prefix.to_owned() });
+        let listing = Authorized::system(Listing {
+            bucket,
+            bucket_id: BUCKET,
+            prefix: prefix.to_owned(),
+            horizon: Default::default(),
+        });
         let (mut keys, mut calls, mut next) = (Vec::new(), 0, Some(FindCursor::default()));
         while let Some(cursor) = next {
             let cursor = cursor.to_string().parse().unwrap();
             let page = listing
-                .find_bounded(kv, &wanted(text).unwrap(), cursor, limit, RowBudget::default(), 1)
+                .find_bounded(
+                    kv,
+                    &NamePattern::new(text, true).unwrap(),
+                    cursor,
+                    limit,
+                    RowBudget::default(),
+                    1,
+                )
                 .unwrap();
             keys.extend(page.entries.into_iter().map(|entry| match entry {
                 Listed::File { key, .. } | Listed::CommonPrefix(key) => key,
@@ -181,28 +166,6 @@ mod tests {
             (calls, next) = (calls + 1, page.next);
         }
         (keys, calls)
-    }
-
-    #[test]
-    fn case_normalization_joiners_and_spaces_do_not_count() {
-        for (name, text, is_found) in [
-            ("Report.PDF", " port.pd\t", true),
-            ("Stra\u{df}e", "STRASSE", true),
-            ("Caf\u{e9}", "CAFE\u{301}", true),
-            ("Cafe\u{301}", "caf\u{c9}", true),
-            ("\u{39f}\u{394}\u{39f}\u{3a3}", "\u{3bf}\u{3b4}\u{3bf}\u{3c2}", true),
-            ("نامه\u{200c}ها", "نامهها", true),
-            ("نامهها", "نامه\u{200c}ها", true),
-            ("ශ්\u{200d}රී", "ශ්රී", true),
-            ("I \u{2764} you", "\u{2764}\u{fe0f}", true),
-            ("Cafe\u{301}", "cafe", false),
-            ("a b", "ab", false),
-        ] {
-            assert_eq!(search(&store([name]), "", text, 10).0.len(), usize::from(is_found), "{name} {text}");
-        }
-        for text in ["", "  ", "\u{200c} \u{200d}", "a/b", "a".repeat(MAX_KEY_BYTES + 1).as_str()] {
-            assert_eq!(wanted(text).unwrap_err().code, ErrorCode::InvalidArgument);
-        }
     }
 
     #[test]
@@ -221,6 +184,7 @@ mod tests {
             let found = search(&kv, "tax/", "tax", limit).0;
             assert_eq!(found, ["tax/tax:1/", "tax/tax:1/Tax/", "tax/tax:1/Tax/tax", "tax/taxi"], "{limit}");
         }
+        assert_eq!(search(&kv, "tax/", "*:1", 1000).0, ["tax/tax:1/"]);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketName, DfsError};
 use metadata_core::authz::Action;
-use metadata_core::query::{self, FindCursor};
+use metadata_core::query::{self, FindCursor, NamePattern};
 
 use crate::handlers::buckets::manage::list_limit;
 use crate::pipeline::session::Session;
@@ -29,7 +29,8 @@ impl Session {
         if !request.cursor.is_empty() {
             from = self.opened_cursor(&listing, &request.cursor)?.parse()?;
         }
-        let page = listing.find(view, &request.text, from, limit, self.random_budget())?;
+        let wanted = NamePattern::new(&request.text, request.loose)?;
+        let page = listing.find(view, &wanted, from, limit, self.random_budget())?;
         let next = page.next.map(|next| self.sealed_cursor(&listing, &next.to_string())).transpose()?;
         Ok(v1::FindNamesResponse {
             entries: self.list_entries(view, &listing.bucket, page.entries)?,
