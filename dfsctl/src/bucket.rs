@@ -2,12 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
+use admin_json::{Dialect, lock_rule_text};
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
 use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
-use crate::access_level::{Share, actions_name, actions_text};
+use crate::access_level::{Share, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::erasure_choice::ErasureChoice;
@@ -204,7 +205,7 @@ impl Settings {
     async fn irreversible_plan(&self, name: &str, client: &Client) -> Option<String> {
         let (rule, before) = (self.lock?, client.bucket(name).await.ok()?.object_lock);
         let is_final = before.is_none_or(|before| before != rule && rule.mode() == v1::LockMode::Compliance);
-        let rule = lock::rule_text(Some(&rule));
+        let rule = lock_rule_text(Some(&rule));
         is_final.then(|| format!("This will give {name} locks ({rule}). Locks and versioning then stay on."))
     }
 
@@ -430,6 +431,7 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
         if is_rising(bucket) {
             rows.push(["copies".to_owned(), "the default, which rises to 3 as disks join".to_owned()]);
         }
+        rows.extend(bucket.link_policy.map(|policy| ["links".to_owned(), crate::link_policy::text(policy)]));
         rows.extend(quota::fields(bucket.usage.as_ref()));
         rows.extend(erasure(bucket).map(|code| ["erasure".to_owned(), code]));
         rows.extend(bucket_conversion::progress(bucket, backlog).map(|text| ["conversion".to_owned(), text]));
@@ -484,39 +486,9 @@ fn erasure(bucket: &v1::Bucket) -> Option<String> {
 }
 
 fn bucket_json(bucket: &v1::Bucket) -> Value {
-    let policy = Policy::resolved(bucket.policy);
-    let realm = match v1::RealmKind::try_from(bucket.realm) {
-        Ok(v1::RealmKind::Shared) => "shared",
-        Ok(v1::RealmKind::None) => "none",
-        Ok(v1::RealmKind::Private | v1::RealmKind::Unspecified) | Err(_) => "private",
-    };
-    json!({
-        "name": bucket.name,
-        "bucket_id": format::id(&bucket.bucket_id),
-        "target": policy.target,
-        "min_ack": policy.min_ack,
-        "erasure": erasure(bucket),
-        "chunks_to_recode": bucket.chunks_to_recode,
-        "coding_obstacles": bucket_conversion::obstacles_json(&bucket.coding_obstacles),
-        "keep_ms": bucket.keep_ms,
-        "keep": format::exact_duration(bucket.keep_ms),
-        "versioning": bucket.versioning().word(),
-        "lock": lock::rule_text(bucket.object_lock.as_ref()),
-        "publish": bucket.publish().word(),
-        "realm": realm,
-        "owner": format::id(&bucket.owner),
-        "owner_name": bucket.owner_name,
-        "permissions": bucket.permissions.iter().map(|one| {
-            json!({ "name": one.name, "group": one.group, "access": actions_name(one.actions) })
-        }).collect::<Vec<_>>(),
-        "public": bucket.public,
-        "public_files": bucket.public_files,
-        "created_at": format::time(bucket.created_unix_ms),
-        "usage": bucket.usage.as_ref().map(quota::usage_json),
-        "conversion": bucket.conversion.as_ref().map(|conversion| {
-            json!({ "files": conversion.files, "files_done": conversion.files_done })
-        }),
-    })
+    // Releases have printed it in these words.
+    let keep = format::exact_duration(bucket.keep_ms);
+    json!(admin_json::Bucket { keep, ..admin_json::Bucket::new(bucket, Dialect::Dfsctl) })
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! `dfsctl share grant`, `revoke` and `grants`: folders that are shared with users and groups.
 
+use admin_json::Dialect;
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use dfs_types::Actions;
 use serde_json::{Value, json};
@@ -133,12 +134,7 @@ pub(crate) fn grants_json(grants: &[v1::FolderGrant]) -> Vec<Value> {
 }
 
 fn grant_json(grant: &v1::FolderGrant) -> Value {
-    json!({
-        "path": grant.path,
-        "name": grant.name,
-        "group": grant.group,
-        "access": actions_name(grant.actions),
-    })
+    json!(admin_json::FolderGrant::new(grant, Dialect::Dfsctl))
 }
 
 /// The highest access level that the caller has in a folder that is shared with it.

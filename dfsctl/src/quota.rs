@@ -180,19 +180,7 @@ pub(crate) fn fields(usage: Option<&v1::Usage>) -> Vec<[String; 2]> {
 }
 
 pub(crate) fn usage_json(usage: &v1::Usage) -> Value {
-    let (stored, kept) = (usage.stored.unwrap_or_default(), usage.kept.unwrap_or_default());
-    let (uploads, quota) = (usage.uploads.unwrap_or_default(), usage.quota.unwrap_or_default());
-    json!({
-        "bytes": stored.bytes,
-        "files": stored.files,
-        "kept_bytes": kept.bytes,
-        "kept_versions": kept.files,
-        "upload_bytes": uploads.bytes,
-        "uploads": uploads.files,
-        "max_bytes": quota.bytes,
-        "max_files": quota.files,
-        "counting": usage.counting,
-    })
+    json!(admin_json::Usage::from(*usage))
 }
 
 fn quota_json(of: &QuotaOf, usage: &v1::Usage) -> Value {

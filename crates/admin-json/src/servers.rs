@@ -148,7 +148,7 @@ impl Node {
             device: node.device.clone(),
             state: node_state(node.state),
             is_alive: node.is_alive,
-            last_heartbeat: dialect.heartbeat(node.last_heartbeat_unix_ms),
+            last_heartbeat: dialect.optional_time(node.last_heartbeat_unix_ms),
             maintenance_until: dialect.time_if_any(node.maintenance_until_unix_ms),
             capacity: node.capacity,
             used: node.used,

@@ -1,13 +1,13 @@
 //! `dfsctl lock`, and how locks are written and shown.
 
 use clap::ValueEnum;
-use dfs_client::v1::{Lock, LockMode, ObjectLock, Retention, SetLockRequest};
+use dfs_client::v1::{LockMode, ObjectLock, Retention, SetLockRequest};
 use dfs_client::{FileRef, v1};
 use dfs_types::input::is_bare_number;
 use dfs_types::{Clock as _, SystemClock};
 use dfsctl_kit::countdown::Countdown;
 use dfsctl_kit::expiry::Expiry;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::address::Address;
 use super::not_found::explained;
@@ -120,28 +120,6 @@ pub(crate) fn parse_rule(text: &str) -> Result<ObjectLock, String> {
     Ok(ObjectLock { mode: mode.into(), days, years })
 }
 
-/// The locks of a bucket, written as in the option `--lock`.
-pub(crate) fn rule_text(rule: Option<&ObjectLock>) -> String {
-    let Some(rule) = rule else { return "off".to_owned() };
-    match (rule.mode(), rule.days, rule.years) {
-        (LockMode::Unspecified, _, _) => "on".to_owned(),
-        (mode, days, 0) => format!("{}={days}d", mode.word()),
-        (mode, _, years) => format!("{}={years}y", mode.word()),
-    }
-}
-
-/// The lock of a version, for `dfsctl stat --output json`.
-pub(crate) fn lock_json(lock: Option<&Lock>) -> Value {
-    lock.map_or(Value::Null, |lock| {
-        let retention = lock.retention.unwrap_or_default();
-        json!({
-            "mode": retention.mode().word(),
-            "until": format::time(retention.until_unix_ms),
-            "legal_hold": lock.legal_hold,
-        })
-    })
-}
-
 /// The lock of a version in words, for `dfsctl stat`.
 pub(crate) fn lock_text(info: &v1::FileInfo) -> Option<String> {
     let lock = info.lock?;
@@ -159,16 +137,16 @@ mod tests {
     #[test]
     fn rules_are_shown_as_they_are_written() {
         for text in ["on", "governance=30d", "compliance=7y"] {
-            assert_eq!(rule_text(Some(&parse_rule(text).unwrap())), text);
+            assert_eq!(admin_json::lock_rule_text(Some(&parse_rule(text).unwrap())), text);
         }
         for (typed, shown) in [
             ("governance=2w", "governance=14d"),
             ("governance=30 days", "governance=30d"),
             ("compliance=7 years", "compliance=7y"),
         ] {
-            assert_eq!(rule_text(Some(&parse_rule(typed).unwrap())), shown);
+            assert_eq!(admin_json::lock_rule_text(Some(&parse_rule(typed).unwrap())), shown);
         }
-        assert_eq!(rule_text(None), "off");
+        assert_eq!(admin_json::lock_rule_text(None), "off");
         for bad in ["off", "", "governance", "governance=30", "governance=36h", "hold=1d", "compliance=-1y"] {
             assert!(parse_rule(bad).is_err(), "{bad}");
         }

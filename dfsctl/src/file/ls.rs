@@ -246,19 +246,5 @@ impl Printer {
 }
 
 pub(crate) fn file_json(info: &v1::FileInfo) -> Value {
-    json!({
-        "path": Address::parse(&info.path).map(|address| address.to_string()).unwrap_or_else(|_| info.path.clone()),
-        "file_id": format::id(&info.file_id),
-        "version": info.version,
-        "size": info.size,
-        "created_at": format::time(info.created_unix_ms),
-        "updated_at": format::time(info.updated_unix_ms),
-        "owner": format::id(&info.owner),
-        "owner_name": Some(&info.owner_name).filter(|name| !name.is_empty()),
-        "chunks": info.chunks,
-        "inline": info.inline,
-        "deleted": info.deleted,
-        "content_type": info.content_type,
-        "user_metadata": info.user_metadata.iter().collect::<std::collections::BTreeMap<_, _>>(),
-    })
+    json!(admin_json::File::new(info, admin_json::Dialect::Dfsctl))
 }

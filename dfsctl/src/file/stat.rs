@@ -45,17 +45,10 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
     if info.deleted {
         return deleted(&client, &address, &info, args.deleted, context).await;
     }
-    let mut value = ls::file_json(&info);
-    value["content_hash"] = json!(hex(&info.content_hash));
-    value["policy"] =
-        json!(info.policy.map(|policy| json!({"target": policy.target, "min_ack": policy.min_ack})));
-    value["erasure"] = json!(info.policy.and_then(|policy| policy.erasure()).map(|code| code.to_string()));
-    let tags: std::collections::BTreeMap<_, _> = info.tags.iter().collect();
-    value["tags"] = json!(tags);
-    value["lock"] = lock::lock_json(info.lock.as_ref());
+    let mut value = json!(admin_json::File::detailed(&info, admin_json::Dialect::Dfsctl));
     value["worst_chunk"] = info.worst_chunk.as_ref().map_or(Value::Null, locations_json);
+    let tags: std::collections::BTreeMap<_, _> = info.tags.iter().collect();
     let verified_at = (info.verified_unix_ms > 0).then(|| format::time(info.verified_unix_ms));
-    value["verified_at"] = json!(verified_at);
     context.output.result(&value, || {
         let mut rows = vec![
             ("path", format::printable(value["path"].as_str().unwrap_or(""))),
@@ -96,7 +89,12 @@ pub(crate) async fn run(args: StatArgs, context: &Context) -> Result<(), CliErro
 
 /// The user's name, or the id where the caller may not know it or the user is gone.
 fn owner(info: &v1::FileInfo) -> String {
-    if info.owner_name.is_empty() { format::id(&info.owner) } else { format::printable(&info.owner_name) }
+    let user = if info.owner_name.is_empty() {
+        format::id(&info.owner)
+    } else {
+        format::printable(&info.owner_name)
+    };
+    if info.by_link { format!("{user}, through whose upload link a visitor has sent it") } else { user }
 }
 
 fn named(rows: impl IntoIterator<Item = (&'static str, String)>) -> String {

@@ -1,5 +1,6 @@
 //! `/buckets`.
 
+use admin_json::Dialect;
 use axum::Json;
 use dfs_proto::v1;
 use dfs_types::BucketName;
@@ -25,7 +26,7 @@ pub async fn list_buckets(asked: Asked) -> Answer<BucketList> {
     let request = v1::ListBucketsRequest { cursor: query.cursor(), limit: query.limit()? };
     let page = asked.call(request).await?;
     Ok(Json(BucketList {
-        buckets: page.buckets.into_iter().map(Bucket::from).collect(),
+        buckets: page.buckets.iter().map(|one| Bucket::new(one, Dialect::Rest)).collect(),
         next_cursor: next_cursor(page.next_cursor),
         position: page.position,
     }))
@@ -47,7 +48,7 @@ pub async fn create_bucket(
         versioning: wanted.versioning.map_or(v1::Versioning::Unspecified, v1::Versioning::from).into(),
         object_lock: None,
     };
-    Ok((StatusCode::CREATED, Json(asked.call(request).await?.into())))
+    Ok((StatusCode::CREATED, Json(Bucket::new(&asked.call(request).await?, Dialect::Rest))))
 }
 
 /// Show a bucket
@@ -56,7 +57,7 @@ pub async fn create_bucket(
     responses((status = 200, description = "The bucket.", body = Bucket), OfBucketLook))]
 pub async fn get_bucket(Plain(asked): Plain, InPath(name): InPath<BucketName>) -> Answer<Bucket> {
     let request = v1::GetBucketRequest { name: name.to_string() };
-    Ok(Json(asked.call(request).await?.into()))
+    Ok(Json(Bucket::new(&asked.call(request).await?, Dialect::Rest)))
 }
 
 /// Change a bucket
@@ -84,7 +85,7 @@ pub async fn set_bucket(
         object_lock: None,
         publish: None,
     };
-    Ok(Json(asked.call(request).await?.into()))
+    Ok(Json(Bucket::new(&asked.call(request).await?, Dialect::Rest)))
 }
 
 /// Delete a bucket

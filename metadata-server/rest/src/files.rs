@@ -1,5 +1,6 @@
 //! `/files` and `/stat`.
 
+use admin_json::Dialect;
 use axum::Json;
 use axum::response::{IntoResponse as _, Response};
 use dfs_proto::v1;
@@ -14,7 +15,7 @@ use super::asked::{Asked, Body, InPath, Plain};
 use super::conditional::{Conditions, etag};
 use super::input::{Query, invalid};
 use super::problems::{OfBucketLook, OfFileCreate, OfFileDelete, OfFileLook, OfFileRename};
-use super::shapes::{Chunk, CreateFile, Deleted, File, FileList, RenameFile, VersionList};
+use super::shapes::{Chunks, CreateFile, Deleted, File, FileList, RenameFile, VersionList, chunk_of};
 use super::{Answer, Tagged, created, next_cursor, tagged};
 
 /// Chunks listed in the answer about one file.
@@ -62,7 +63,7 @@ pub async fn list_files(asked: Asked) -> Answer<FileList> {
     let (mut files, mut common_prefixes) = (Vec::with_capacity(page.entries.len()), Vec::new());
     for entry in page.entries {
         match entry.kind {
-            Some(v1::list_entry::Kind::File(info)) => files.push(File::from(info)),
+            Some(v1::list_entry::Kind::File(info)) => files.push(File::new(&info, Dialect::Rest)),
             Some(v1::list_entry::Kind::CommonPrefix(prefix)) => {
                 common_prefixes.push(format!("/{bucket}/{prefix}"))
             }
@@ -142,9 +143,9 @@ async fn show(
     }
     let id = FileId::from_slice(&info.file_id)?;
     let (version, size, inline) = (info.version, info.size, info.inline || info.deleted);
-    let mut file = File::from(info);
+    let mut file = File::detailed(&info, Dialect::Rest);
     if with_verified && !inline {
-        file.verified_at = verified_at(asked, by_id(id, Some(version))).await?;
+        file.verified_at = verified_at(asked, by_id(id, Some(version))).await?.map(Some);
     }
     let mut chunks = Vec::new();
     let mut offset = 0;
@@ -165,7 +166,7 @@ async fn show(
         offset = last.offset + last.size;
         for chunk in window.chunks.iter().filter(|chunk| chunk.index >= first) {
             if chunks.len() < MAX_CHUNKS {
-                chunks.push(Chunk::of(chunk, version));
+                chunks.push(chunk_of(chunk, version));
             }
         }
         passed += window.chunks.len() as u32;
@@ -175,7 +176,7 @@ async fn show(
     }
     let next = chunks.last().map_or(passed, |chunk| chunk.index + 1);
     file.next_chunk = (!inline && next < file.chunk_count).then_some(next);
-    file.chunks = Some(chunks);
+    file.chunks = Some(Chunks::List(chunks));
     Ok(tagged(version, file).into_response())
 }
 
@@ -213,7 +214,7 @@ pub async fn list_versions(asked: Asked, InPath(id): InPath<FileId>) -> Answer<V
         v1::ListVersionsRequest { file: by_id(id, None), cursor: query.cursor(), limit: query.limit()? };
     let page = asked.call(request).await?;
     Ok(Json(VersionList {
-        versions: page.versions.into_iter().map(File::from).collect(),
+        versions: page.versions.iter().map(|one| File::new(one, Dialect::Rest)).collect(),
         next_cursor: next_cursor(page.next_cursor),
         position: page.position,
     }))
@@ -293,7 +294,7 @@ pub async fn create_file(
     let id = FileId::from_slice(&file_id)?;
     let request = v1::StatRequest { file: by_id(id, Some(version)), ..Default::default() };
     let info = asked.call(request).await?;
-    Ok(created(version, File::from(info)))
+    Ok(created(version, File::new(&info, Dialect::Rest)))
 }
 
 /// Rename a file
@@ -334,10 +335,11 @@ pub async fn rename_file(
             // out.
             if_version: if_version.or(Some(info.version)),
             if_to_version: wanted.if_target_version,
-            edit: None,
+            keep_links: wanted.keep_links == Some(true),
+            ..Default::default()
         };
         match asked.call(request).await {
-            Ok(renamed) => return Ok(tagged(renamed.version, File::from(renamed))),
+            Ok(renamed) => return Ok(tagged(renamed.version, File::new(&renamed, Dialect::Rest))),
             Err(error)
                 if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound)
                     && if_version.is_none()

@@ -1,5 +1,6 @@
 //! `/links`: share links, for people without an account.
 
+use admin_json::Dialect;
 use axum::Json;
 use dfs_proto::v1;
 use dfs_types::CredentialId;
@@ -21,8 +22,11 @@ use super::{Answer, Secret, secret};
 pub async fn list_links(asked: Asked) -> Answer<LinkList> {
     let query = asked.query(&["user"])?;
     let user = query.text("user").unwrap_or_default().to_owned();
-    let list = asked.call(v1::ListLinksRequest { user }).await?;
-    Ok(Json(LinkList { links: list.links.into_iter().map(Link::from).collect(), position: list.position }))
+    let list = asked.call(v1::ListLinksRequest { user, ..Default::default() }).await?;
+    Ok(Json(LinkList {
+        links: list.links.iter().map(|one| Link::new(one, Dialect::Rest)).collect(),
+        position: list.position,
+    }))
 }
 
 /// In a command, zero stands for no limit. Who writes a zero did not mean that.
@@ -55,15 +59,16 @@ pub async fn create_link(
         lifetime_ms,
         password: wanted.password.unwrap_or_default(),
         max_uses,
+        details: None,
     };
-    let made = Link::from(asked.call(request).await?);
+    let made = Link::new(&asked.call(request).await?, Dialect::Rest);
     let url_path = link.url_path().to_string();
     Ok((StatusCode::CREATED, secret(NewLink { url_path, link: made })))
 }
 
 /// Remove a share link
 ///
-/// From then on nobody can use it.
+/// Your own, or any in a bucket that you manage. From then on nobody can use it.
 #[utoipa::path(delete, path = "/links/{id}", tag = "links", operation_id = "remove_link",
     params(("id" = String, Path, description = "id of the link")),
     responses((status = 200, description = "Removed.", body = LinkRemoved), OfLinkRemove))]

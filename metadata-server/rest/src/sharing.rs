@@ -1,5 +1,6 @@
 //! `/folders/grants`, `/upload_links` and `/invitations`.
 
+use admin_json::Dialect;
 use axum::Json;
 use dfs_proto::v1;
 use http::StatusCode;
@@ -24,7 +25,7 @@ pub async fn list_folder_grants(asked: Asked) -> Answer<FolderGrantList> {
     let query = asked.query(&["path"])?;
     let path = query.text("path").ok_or_else(|| invalid("path=/BUCKET/FOLDER/ is needed"))?.to_owned();
     let list = asked.call(v1::ListFolderGrantsRequest { path }).await?;
-    let grants = list.grants.into_iter().map(FolderGrant::from).collect();
+    let grants = list.grants.iter().map(|one| FolderGrant::new(one, Dialect::Rest)).collect();
     Ok(Json(FolderGrantList { grants, position: list.position }))
 }
 
@@ -58,12 +59,13 @@ pub async fn create_upload_link(
         path: wanted.path,
         lifetime_ms: lifetime(wanted.lifetime_ms)?,
         password: wanted.password.unwrap_or_default(),
+        details: None,
         upload: Some(v1::UploadLimits {
             max_bytes: int64("max_bytes", wanted.max_bytes)?,
             max_files: int64("max_files", wanted.max_files)?,
         }),
     };
-    let made = Link::from(asked.call(request).await?);
+    let made = Link::new(&asked.call(request).await?, Dialect::Rest);
     let url_path = link.url_path().to_string();
     Ok((StatusCode::CREATED, secret(NewLink { url_path, link: made })))
 }

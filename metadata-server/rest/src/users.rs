@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use admin_json::Dialect;
 use axum::Json;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PRINCIPAL_NAME_BYTES;
@@ -211,5 +212,5 @@ pub async fn share_bucket(
         with: wanted.with,
         actions: wanted.access.map_or(0, |access| access.actions()),
     };
-    Ok(Json(asked.call(request).await?.into()))
+    Ok(Json(Bucket::new(&asked.call(request).await?, Dialect::Rest)))
 }

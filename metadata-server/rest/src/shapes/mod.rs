@@ -14,6 +14,9 @@ mod uploads;
 mod users;
 mod workers;
 
+pub use admin_json::{
+    Access, Bucket, Chunk, Chunks, File, FolderGrant, Link, Policy, Realm, Usage, Versioning,
+};
 pub use buckets::*;
 pub use changes::*;
 pub use cluster::*;
@@ -29,7 +32,7 @@ pub use workers::*;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use dfs_types::{BucketId, ChunkId, DfsError, FileId, PrincipalId, RealmId, UploadId};
+use dfs_types::{ChunkId, DfsError, FileId, PrincipalId, RealmId, UploadId};
 use serde::Deserializer;
 use serde::de::{Error, MapAccess, Visitor};
 
@@ -49,7 +52,6 @@ id_text! {
     realm_id, RealmId;
     principal_id, PrincipalId;
     chunk_id, ChunkId;
-    bucket_id, BucketId;
 }
 
 /// An object of texts. A name that occurs twice is refused, because nobody could say which of the two counts.

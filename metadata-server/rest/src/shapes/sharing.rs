@@ -5,35 +5,7 @@ use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Access, UserRole};
-
-/// What a user or group may do in one folder of a bucket.
-#[derive(Serialize, ToSchema)]
-pub struct FolderGrant {
-    /// With a slash at its end.
-    pub path: String,
-    /// `authenticated` means all users of the cluster.
-    pub name: String,
-    pub group: bool,
-    /// Null: a level that this server does not know.
-    pub access: Option<Access>,
-    pub given_by: String,
-    #[schema(format = DateTime)]
-    pub given_at: String,
-}
-
-impl From<v1::FolderGrant> for FolderGrant {
-    fn from(grant: v1::FolderGrant) -> Self {
-        Self {
-            path: grant.path,
-            name: grant.name,
-            group: grant.group,
-            access: Access::of(grant.actions),
-            given_by: grant.given_by,
-            given_at: rfc3339(grant.given_unix_ms),
-        }
-    }
-}
+use super::{Access, FolderGrant, UserRole};
 
 /// The grants of a folder and of the folders below it.
 #[derive(Serialize, ToSchema)]

@@ -7,32 +7,7 @@ use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{file_id, realm_id, unique_texts, upload_id};
-
-/// How many copies of the content are stored.
-#[derive(Serialize, Deserialize, Clone, Copy, ToSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Policy {
-    /// Copies wanted, 1 to 16. 0 stands for the bucket's number, and for a bucket it stands for 3.
-    #[schema(maximum = 16)]
-    pub target: u32,
-    /// Copies that must be durable before a commit succeeds, 1 to target; 0: one less than target, two at most below three.
-    #[serde(default)]
-    #[schema(maximum = 16)]
-    pub min_ack: u32,
-}
-
-impl From<v1::Policy> for Policy {
-    fn from(policy: v1::Policy) -> Self {
-        Self { target: policy.target, min_ack: policy.min_ack }
-    }
-}
-
-impl From<Policy> for v1::Policy {
-    fn from(policy: Policy) -> Self {
-        Self { target: policy.target, min_ack: policy.min_ack, ..Self::default() }
-    }
-}
+use super::{Policy, file_id, realm_id, unique_texts, upload_id};
 
 /// An upload to begin (`path`), or the next part of its plan (`upload_id` and `first_chunk`).
 #[derive(Deserialize, ToSchema)]

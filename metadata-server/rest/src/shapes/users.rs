@@ -2,12 +2,11 @@
 
 use dfs_proto::v1;
 use dfs_types::CredentialId;
-use metadata_core::authz::Actions;
 use s3_protocol::dates::iso as rfc3339;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{Usage, principal_id};
+use super::{Access, Usage, principal_id};
 
 /// `admin` may do everything; `user` has buckets and uses those that are shared; `readonly` reads what is shared.
 #[derive(Serialize, Deserialize, ToSchema, Clone, Copy)]
@@ -34,36 +33,6 @@ fn role(role: v1::Role) -> Option<UserRole> {
         v1::Role::Admin => Some(UserRole::Admin),
         v1::Role::User => Some(UserRole::User),
         v1::Role::Readonly => Some(UserRole::Readonly),
-    }
-}
-
-/// `read`: list and read files. `write`: also write and delete them. `edit`: also see and restore old versions and deleted
-/// files (feature level 10). `manage`: also delete those for good, change the bucket and share it.
-#[derive(Serialize, Deserialize, ToSchema, Clone, Copy)]
-#[serde(rename_all = "lowercase")]
-pub enum Access {
-    Read,
-    Write,
-    Edit,
-    Manage,
-}
-
-impl Access {
-    pub fn actions(self) -> u32 {
-        match self {
-            Self::Read => Actions::READ,
-            Self::Write => Actions::WRITE,
-            Self::Edit => Actions::EDIT,
-            Self::Manage => Actions::ALL,
-        }
-        .bits()
-    }
-
-    /// None: another set of actions, which only gRPC can give.
-    pub fn of(actions: u32) -> Option<Self> {
-        [Self::Read, Self::Write, Self::Edit, Self::Manage]
-            .into_iter()
-            .find(|access| access.actions() == actions)
     }
 }
 
@@ -250,16 +219,6 @@ impl From<v1::ApiKeyInfo> for NewKey {
 pub struct KeyRevoked {
     pub key_id: String,
     pub position: u64,
-}
-
-/// What a user or group may do in a bucket.
-#[derive(Serialize, ToSchema)]
-pub struct Permission {
-    /// `authenticated` means all users of the cluster, and `everyone` also means callers without a credential.
-    pub name: String,
-    pub group: bool,
-    /// Null: a set of actions that only gRPC can name.
-    pub access: Option<Access>,
 }
 
 /// With whom to share a bucket.
