@@ -32,7 +32,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["pin", "add"], "dfsctl pin add ipfs://CID --name thesis\n  dfsctl pin add CID --to dfs://archive/"),
     (&["pin", "ls"], "dfsctl pin ls\n  dfsctl pin ls --output json | jq -r '.pins[].cid'"),
     (&["pin", "rm"], "dfsctl pin rm CID"),
-    (&["share", "ls"], "dfsctl share ls\n  dfsctl share ls --user ann"),
+    (&["share", "ls"], "dfsctl share ls\n  dfsctl share ls dfs://photos/\n  dfsctl share ls --user ann"),
     (&["share", "rm"], "dfsctl share rm dfs://photos/a.jpg"),
     (&["upload", "ls"], "dfsctl upload ls dfs://photos/\n  dfsctl upload ls --long dfs://photos/2026/"),
     (&["upload", "rm"], "dfsctl upload rm dfs://photos/film.mkv\n  dfsctl upload rm -r dfs://photos/2026/"),

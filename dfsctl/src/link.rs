@@ -3,9 +3,11 @@
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
+use admin_json::Dialect;
 use chunk_format::link::{LinkSecret, URL_PATH};
 use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
+use dfs_types::CredentialId;
 use dfs_types::limits::GIB;
 use dfsctl_kit::expiry::Expiry;
 use serde_json::{Value, json};
@@ -15,7 +17,7 @@ use crate::file::folder_links::{LinkReport, describe};
 use crate::file::not_found::{explained, is_directory};
 use crate::folder_grant::{self, GrantCommand, grants_json};
 use crate::machine::client_config;
-use crate::{CliError, Context, format, password, table};
+use crate::{CliError, Context, format, link_policy, password, table};
 
 const DEFAULT_UPLOAD_BYTES: u64 = GIB;
 const DEFAULT_UPLOAD_FILES: u64 = 100;
@@ -25,7 +27,7 @@ const DEFAULT_UPLOAD_FILES: u64 = 100;
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n  dfsctl share dfs://docs/inbox/ --upload --max-bytes 5GiB --max-files 20\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv -r` moves its folder. A new password for your account ends the links of your logins.\n\nThe visitors of an upload link add files with a browser or `curl -T FILE URL/`. They cannot list, read or\noverwrite: a name that is taken gets a number."
+    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n  dfsctl share dfs://docs/inbox/ --upload --max-bytes 5GiB --max-files 20\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv` without --keep-links moves what it gives. A new password for your account ends the links of your logins.\n\nThe visitors of an upload link add files with a browser or `curl -T FILE URL/`. They cannot list, read or\noverwrite: a name that is taken gets a number."
 )]
 pub(crate) struct ShareArgs {
     #[command(subcommand)]
@@ -54,6 +56,18 @@ pub(crate) struct ShareArgs {
     /// With --upload: how many files all visitors may add together [default: 100]
     #[arg(long, value_name = "N", requires = "upload", value_parser = crate::flag_values::count(1..=u64::MAX))]
     max_files: Option<u64>,
+    /// A note for lists of links, such as who has got it. Visitors do not see it
+    #[arg(long, value_name = "TEXT")]
+    label: Option<String>,
+    /// The heading of the link's page
+    #[arg(long, value_name = "TEXT")]
+    title: Option<String>,
+    /// The link's page says that you have shared it
+    #[arg(long)]
+    show_name: bool,
+    /// With --upload: the page asks for the visitor's name, and puts it before the names of the files. curl is not asked
+    #[arg(long, requires = "upload")]
+    ask_name: bool,
     /// The address at which people reach a gateway [default: `web_url` in dfsctl.toml]
     #[arg(long, value_name = "URL")]
     gateway: Option<String>,
@@ -63,13 +77,32 @@ pub(crate) struct ShareArgs {
 enum ShareCommand {
     /// List links, and how often each was used
     Ls {
+        /// dfs://BUCKET/ or a folder: the links of all users in it. You must manage the bucket, or be allowed to delete there
+        #[arg(conflicts_with = "user")]
+        folder: Option<String>,
         /// Whose links, if not yours (administrators only)
         #[arg(long)]
         user: Option<String>,
     },
+    /// Change the label or the expiry of one of your links
+    #[command(
+        group = clap::ArgGroup::new("change").required(true).multiple(true),
+        after_help = "Examples:\n  dfsctl share set dfs://photos/a.jpg --expires 30d\n  dfsctl share set ID --label 'for Ann'"
+    )]
+    Set {
+        /// The link, its id, or a path that has one link
+        link: String,
+        /// An empty one removes it
+        #[arg(long, value_name = "TEXT", group = "change")]
+        label: Option<String>,
+        /// From now on: 12h, 30d, a date, or `never`
+        #[arg(long, value_name = "TIME", value_parser = parse_end, group = "change")]
+        expires: Option<Expiry>,
+    },
+    Policy(link_policy::PolicyArgs),
     /// Remove links. From then on nobody can use them
     Rm {
-        /// The link, its id, or a path. A path means all links for it
+        /// The link, its id, or a path. A path means all your links for it. Who manages a bucket can name any link in it by its id
         link: String,
         /// LINK is a folder: remove the links of all users to it and to the folders below it, and the grants of these
         /// folders. You must be allowed to delete the files there
@@ -98,8 +131,29 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
     match args.command {
         None => share(args, &client, context).await,
         Some(ShareCommand::Grant(command)) => folder_grant::run(command, &client, context).await,
-        Some(ShareCommand::Ls { user }) => {
-            let links = client.links(user.as_deref().unwrap_or_default()).await?;
+        Some(ShareCommand::Policy(args)) => link_policy::run(args, &client, context).await,
+        Some(ShareCommand::Set { link, label, expires }) => {
+            let mut links = client.links("").await?;
+            links.retain(|one| !one.ended && is_meant(one, &link));
+            let [one] = &links[..] else {
+                let error = match links.len() {
+                    0 => DfsError::new(ErrorCode::NotFound, format!("you have no working link {link:?}"))
+                        .into(),
+                    count => CliError::usage(format!("{link:?} has {count} links: name one by its id")),
+                };
+                return Err(error.with_hint("`dfsctl share ls` lists yours"));
+            };
+            let set =
+                client.set_link(&one.link_id, label.as_deref(), expires.map(Expiry::lifetime_ms)).await?;
+            context
+                .output
+                .result(&link_json(&set), || format!("the link for {} is good {}", shown(&set), until(&set)))
+        }
+        Some(ShareCommand::Ls { folder, user }) => {
+            let links = match folder {
+                Some(folder) => client.links_below(&Address::parse(&folder)?.folder()).await?,
+                None => client.links(user.as_deref().unwrap_or_default()).await?,
+            };
             context.output.result(&list_json(&links), || {
                 let row = |link: &v1::LinkInfo| {
                     [
@@ -110,9 +164,10 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
                         end(link),
                         uses(link),
                         format::time(link.used_unix_ms),
+                        format::printable(link.details.as_ref().map_or("", |details| &details.label)),
                     ]
                 };
-                let header = ["ID", "FOR", "USER", "CREATED", "EXPIRES", "USED", "LAST USED"];
+                let header = ["ID", "FOR", "USER", "CREATED", "EXPIRES", "USED", "LAST USED", "LABEL"];
                 table::table(header, &["CREATED", "USER", "LAST USED"], links.iter().map(row))
             })
         }
@@ -127,10 +182,14 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
         Some(ShareCommand::Rm { link, user, .. }) => {
             let mut links = client.links(user.as_deref().unwrap_or_default()).await?;
             links.retain(|one| is_meant(one, &link));
+            if links.is_empty() && user.is_none() {
+                links.extend(link_of_another(&client, &link).await?);
+            }
             if links.is_empty() {
                 let error = DfsError::new(ErrorCode::NotFound, format!("there is no link {link:?}"));
-                return Err(CliError::from(error)
-                    .with_hint("`dfsctl share ls` lists yours; --user NAME lists those of another user"));
+                return Err(CliError::from(error).with_hint(
+                    "`dfsctl share ls` lists yours, and `dfsctl share ls dfs://BUCKET/` those of all users",
+                ));
             }
             for link in &links {
                 client.remove_link(&link.link_id).await?;
@@ -141,6 +200,24 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
             })
         }
     }
+}
+
+/// In the caller's buckets, by its id or URL. A path could mean links that the caller has never seen.
+async fn link_of_another(client: &Client, text: &str) -> Result<Option<v1::LinkInfo>, CliError> {
+    let Some(id) = id_in(text) else { return Ok(None) };
+    // Only those who manage a bucket are told its usage.
+    for bucket in client.buckets().await?.into_iter().filter(|bucket| bucket.usage.is_some()) {
+        let links = match client.links_below(&format!("/{}/", bucket.name)).await {
+            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::Unimplemented) => {
+                continue;
+            }
+            links => links?,
+        };
+        if let Some(link) = links.into_iter().find(|link| id.as_bytes()[..] == link.link_id[..]) {
+            return Ok(Some(link));
+        }
+    }
+    Ok(None)
 }
 
 async fn confirm_others(client: &Client, folder: &Address) -> Result<(), CliError> {
@@ -188,6 +265,12 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
             max_bytes: args.max_bytes.unwrap_or(DEFAULT_UPLOAD_BYTES),
             max_files: args.max_files.unwrap_or(DEFAULT_UPLOAD_FILES),
         }),
+        details: v1::LinkDetails {
+            label: args.label.unwrap_or_default(),
+            title: args.title.unwrap_or_default(),
+            shows_maker: args.show_name,
+            asks_name: args.ask_name,
+        },
         ..Default::default()
     };
     if args.password || args.password_file.is_some() {
@@ -201,15 +284,23 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
     let mut value = link_json(&made.info);
     value["url"] = json!(url);
     context.output.result(&value, || url.clone())?;
-    let until = match made.info.expires_unix_ms {
-        0 => "until you remove it".to_owned(),
-        end => format!("until {}", format::time(end)),
-    };
+    let until = until(&made.info);
     if let Some(upload) = made.info.upload {
         let (files, bytes) = (upload.max_files, format::size(upload.max_bytes));
         context
             .output
             .note(format!("visitors can add up to {files} files and {bytes}: `curl -T FILE LINK/`"));
+        // The link exists, so a failure here must not hide it.
+        let terms = client.link_terms(&made.info.path).await.unwrap_or_default();
+        let readers = match terms.upload_readers() {
+            v1::UploadReaders::Anyone => Some("anyone, without logging in,"),
+            v1::UploadReaders::AllUsers => Some("every user of the cluster"),
+            v1::UploadReaders::LinkHolders => Some("anyone with a share link to that folder"),
+            v1::UploadReaders::ChosenUsers | v1::UploadReaders::Unspecified => None,
+        };
+        if let Some(readers) = readers {
+            context.output.warning(format!("{readers} will be able to read what visitors send"));
+        }
     }
     let id = format::id(&made.info.link_id);
     context.output.note(format!("the link is good {until}; `dfsctl share rm {id}` removes it"));
@@ -243,14 +334,25 @@ async fn make(client: &Client, address: &Address, options: &LinkOptions) -> Resu
 
 /// Whether a text names this link by its URL, by its id, or by the path of what it gives.
 fn is_meant(link: &v1::LinkInfo, text: &str) -> bool {
-    let secret =
-        text.rsplit_once(URL_PATH).and_then(|(_, rest)| LinkSecret::parse(rest.split(['/', '?']).next()?));
-    let by_url = secret.is_some_and(|secret| secret.id().as_bytes()[..] == link.link_id[..]);
     let by_path = Address::parse(text).is_ok_and(|address| {
         let path = format!("/{}/{}", address.bucket, address.key);
         link.path == path || link.path == format!("{path}/")
     });
-    by_url || by_path || format::id(&link.link_id) == text
+    by_path || id_in(text).is_some_and(|id| id.as_bytes()[..] == link.link_id[..])
+}
+
+/// Of a link that is named by its URL or its id.
+fn id_in(text: &str) -> Option<CredentialId> {
+    let secret =
+        text.rsplit_once(URL_PATH).and_then(|(_, rest)| LinkSecret::parse(rest.split(['/', '?']).next()?));
+    secret.map(|secret| secret.id()).or_else(|| text.parse().ok())
+}
+
+fn until(link: &v1::LinkInfo) -> String {
+    match link.expires_unix_ms {
+        0 => "until you remove it".to_owned(),
+        end => format!("until {}", format::time(end)),
+    }
 }
 
 fn shown(link: &v1::LinkInfo) -> String {
@@ -288,23 +390,7 @@ pub(crate) fn links_json(links: &[v1::LinkInfo]) -> Vec<Value> {
 }
 
 fn link_json(link: &v1::LinkInfo) -> Value {
-    let time = |unix_ms: u64| (unix_ms != 0).then(|| format::time(unix_ms));
-    json!({
-        "link_id": format::id(&link.link_id),
-        "path": link.path,
-        "user": link.user,
-        "created_at": format::time(link.created_unix_ms),
-        "expires_at": time(link.expires_unix_ms),
-        "has_password": link.has_password,
-        "max_downloads": (link.max_uses != 0).then_some(link.max_uses),
-        "downloads": link.uses,
-        "last_used_at": time(link.used_unix_ms),
-        "ended": link.ended,
-        "max_upload_bytes": link.upload.map(|upload| upload.max_bytes),
-        "max_upload_files": link.upload.map(|upload| upload.max_files),
-        "uploaded_bytes": link.upload.map(|upload| upload.bytes),
-        "uploaded_files": link.upload.map(|upload| upload.files),
-    })
+    json!(admin_json::Link::new(link, Dialect::Dfsctl))
 }
 
 #[cfg(test)]

@@ -22,6 +22,7 @@ mod key;
 mod key_pair;
 mod lifecycle;
 mod link;
+mod link_policy;
 mod login;
 mod mirror;
 mod moment;

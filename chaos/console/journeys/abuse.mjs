@@ -138,6 +138,8 @@ const METHODS = {
   SetBucketTags: { bucket },
   SetCors: { bucket },
   SetLifecycle: { bucket },
+  SetLink: { linkId, label: "mine" },
+  SetLinkPolicy: { bucket, linkPolicy: {} },
   SetLock: { file: { path }, legalHold: true },
   SetMaintenance: { name: "n1", nodeIds: ["n1"], lifetimeMs: "1000" },
   SetNotifications: { bucket },

@@ -89,6 +89,7 @@ await journey({
       "Clients/Harbour/Offer 2026.txt": "offer",
       "Clients/Harbour/Drafts/Offer, first draft.txt": "draft",
       "Clients/Harbour/Old offer.txt": "old",
+      "Clients/Harbour/Secret of before.txt": "deleted before it was shared",
       "Clients/Harbour secrets/Offer of a rival.txt": "rival",
       "Clients/Secret offer.txt": "margins",
       "Clients/Secret, deleted.txt": "gone",
@@ -99,7 +100,7 @@ await journey({
       "Secret salaries.csv": "ann,1",
       "Whitepaper.txt": "paper",
     });
-    for (const path of ["/team/Clients/Harbour/Old offer.txt", "/team/Clients/Secret, deleted.txt"])
+    for (const path of ["/team/Clients/Harbour/Secret of before.txt", "/team/Clients/Secret, deleted.txt"])
       await api(ann, "Delete", { file: { path } });
     await api(admin, "CreateGroup", { name: "designers" });
     await api(admin, "SetMembership", { group: "designers", user: "jonas", member: true });
@@ -149,6 +150,7 @@ await journey({
     await visit(jonas, "search/team/Clients/Harbour/?q=offer");
     await link(jonas, "Offer, first draft.txt").waitFor();
     await showsNothingElse();
+    await api(ann, "Delete", { file: { path: "/team/Clients/Harbour/Old offer.txt" } });
     await visit(jonas, "trash/team/Clients/Harbour/");
     await sees(jonas, "Old offer.txt");
     await showsNothingElse();
@@ -247,7 +249,7 @@ await journey({
     await revisit(jonas, "exposed?tab=received");
     await check(jonas, "revoked");
     assert.equal(await item(jonas, /Lighthouse|Harbour/).count(), 0);
-    await end(region(ann, "Links"), "End link", path.split("/").at(-2));
+    assert.deepEqual((await api(jonas, "ListLinks", {})).links, []);
     await gone(region(ann, "Links"));
   },
 
@@ -370,7 +372,7 @@ await journey({
     await bob.unroute("**/api/ListPublications");
     await bob.unroute("**/api/ListFolderLinks");
     await button(bob, "Look further").click();
-    await sees(item(region(bob, "Links"), "Price list.csv"), "Only its maker or an administrator can end it");
+    await sees(item(region(bob, "Links"), "Price list.csv"), "Only its maker, or who manages the bucket, can end it");
     assert.equal(await bob.getByText("This list is incomplete").count(), 0);
     assert.equal(await bob.getByRole("button", { name: /^(Unpublish|End link: Price)/ }).count(), 0);
   },

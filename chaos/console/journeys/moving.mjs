@@ -88,8 +88,10 @@ const holdAfter = (page, part, count) =>
   );
 const isHeld = (page) => page.waitForFunction(() => window.held > 0);
 
-/** Begins a rename that must go file by file: a grant to edit may not land on the trash of Archive. */
+/** Begins a rename that must go file by file, as one with a publication does. */
 async function renameScansHalfway() {
+  const json = { code: "failed_precondition", detail: "it cannot move in one step" };
+  await ann.route("**/api/RenamePrefix", (route) => route.fulfill({ status: 409, json }), { times: 1 });
   await api(ann, "ShareFolder", { path: "/team/Scans/", with: "carla", actions: 79 });
   await shareLink(ann, "/team/Scans/");
   await visit(ann, "files/team/Inbox/");

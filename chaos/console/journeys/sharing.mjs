@@ -160,7 +160,7 @@ await journey({
     await submit(ann, "Close");
   },
 
-  async "a folder that is renamed, moved or deleted loses its links"() {
+  async "the links of a folder that is renamed, moved or deleted do not give the next of its name"() {
     const ways = {
       async renamed() {
         await choose(bob, "renamed", "Rename");
@@ -184,10 +184,16 @@ await journey({
       assert.deepEqual(paths.map(isOpen), [true, true, true]);
       await visit(bob, "files/team/");
       await change();
-      await sees(bob, "2 share links ended");
+      await sees(bob, { renamed: "Renamed to archive", moved: "1 file moved", deleted: "2 share links ended" }[folder]);
       await button(bob, "Dismiss").click();
-      await store(ann, `/team/${folder}/inner/a`, "private");
-      assert.deepEqual(paths.map(isOpen), [false, false, true]);
+      const follows = folder !== "deleted";
+      assert.deepEqual(paths.map(isOpen), [follows, follows, false]);
+      await store(ann, `/team/${folder}/inner/b`, "private");
+      assert.deepEqual([`${outer}/inner/b`, `${inner}/b`, `${whole}/${folder}/inner/b`].map(isOpen), [
+        false,
+        false,
+        true,
+      ]);
     }
   },
 
@@ -197,7 +203,7 @@ await journey({
     await submit(bob, "Rename", { "New name": "moved" });
     await button(bob, "Keep both").waitFor();
     await submit(bob, "Close");
-    assert(isOpen(`${kept}/inner/a`));
+    assert(isOpen(`${kept}/inner/b`));
   },
 
   async "links that cannot be ended are named"() {

@@ -71,7 +71,7 @@ const methods = {
   },
   EndFolderLinks({ path }) {
     unshared.push(path);
-    return { ended: 1, endedGrants: 0, kept: [], keptGrants: [], incomplete: null };
+    return { ended: [{ path, user: "ann" }], endedGrants: [], kept: [], keptGrants: [], incomplete: null };
   },
   RestorePath: () => ({ restored: 1, deleted: 0, failed: [], nextCursor: "" }),
 };

@@ -20,8 +20,8 @@ pub const CONSOLE_FILES: Scenario = Scenario {
 
 pub const CONSOLE_SHARING: Scenario = Scenario {
     name: "console-sharing",
-    about: "An editor restores versions and cannot purge them. Sharing one file asks before it opens the bucket. A folder that is \
-            moved or deleted loses its share links.",
+    about: "An editor restores versions and cannot purge them. Sharing one file asks before it opens the bucket. The links of a \
+            folder that is moved or deleted do not give the next of its name.",
     run: |_| journey("sharing", &small_cluster().chunk_servers(1)),
     weight: Weight::Busy,
     ..Scenario::DEFAULT
@@ -86,6 +86,15 @@ pub const CONSOLE_GRANTING: Scenario = Scenario {
     name: "console-granting",
     about: "Folders are shared with users and groups, who see nothing else and no button that they may not use.",
     run: |_| journey("granting", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const CONSOLE_OWNING: Scenario = Scenario {
+    name: "console-owning",
+    about: "Shares give nothing that was moved away, follow renames, and end with their folder. An owner ends any link and sets \
+            rules for new ones. An upload link says who will read.",
+    run: |_| journey("owning", &small_cluster().chunk_servers(1)),
     weight: Weight::Busy,
     ..Scenario::DEFAULT
 };

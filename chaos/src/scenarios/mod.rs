@@ -176,6 +176,7 @@ pub const SCENARIOS: &[Scenario] = &[
     console::CONSOLE_VIEWING,
     console::CONSOLE_MOVING,
     console::CONSOLE_GRANTING,
+    console::CONSOLE_OWNING,
     console::CONSOLE_RECIPIENT,
     console::CONSOLE_RUNNING,
     console::CONSOLE_SETTINGS,

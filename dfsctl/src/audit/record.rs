@@ -40,6 +40,7 @@ fn document(found: &Found) -> Value {
         "number": found.entry.number,
         "event": record.event,
         "user": found.entry.user,
+        "by_link": found.entry.by_link,
         "credential_id": format::id(credential),
         "server": record.node_id,
         "operation": asked.operation,
@@ -62,6 +63,7 @@ fn line(found: &Found) -> String {
         ("", server) => server,
         (user, _) => user,
     };
+    let who = if found.entry.by_link { format!("a visitor of {who}'s link") } else { who.to_owned() };
     let mut what =
         if record.event.is_empty() { asked.operation.clone() } else { format!("EVENT {}", record.event) };
     for part in [&asked.path, &asked.details] {
@@ -106,7 +108,7 @@ mod tests {
         };
         Found {
             member: "m1".into(),
-            entry: v1::AuditEntry { number: 7, record: Some(record), user: user.into() },
+            entry: v1::AuditEntry { number: 7, record: Some(record), user: user.into(), by_link: false },
         }
     }
 

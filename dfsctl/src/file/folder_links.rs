@@ -19,7 +19,9 @@ pub(crate) struct LinkReport {
     kept_grants: Vec<v1::FolderGrant>,
     /// Some links could not be searched.
     incomplete: bool,
-    /// One for each of those that work, and for each folder whose links are not all known.
+    /// For the links that are left on purpose, by their ids.
+    staying: Vec<(Vec<u8>, String)>,
+    /// One for each other link or grant that works, and for each folder whose links are not all known.
     warnings: Vec<String>,
     /// A link that had to end still works, or may.
     failure: Option<CliError>,
@@ -92,7 +94,7 @@ impl LinkReport {
     }
 
     fn keep(&mut self, link: v1::LinkInfo, folder: &Address) {
-        self.warnings.push(stays(&describe(&link), &ending_command(folder)));
+        self.staying.push((link.link_id.to_vec(), stays(&describe(&link), &ending_command(folder))));
         self.kept.push(link);
     }
 
@@ -120,7 +122,7 @@ impl LinkReport {
                 if link.ended || report.kept.iter().chain(&report.ended).any(is_known) {
                     continue;
                 }
-                if would_end && ends_on_delete(&link, folder) {
+                if would_end && ends_with_folder(&link, folder) {
                     report.ended.push(link);
                 } else {
                     report.keep(link, folder);
@@ -141,10 +143,34 @@ impl LinkReport {
         report
     }
 
+    /// Notes what the cluster has ended with a rename or a delete.
+    pub fn record(&mut self, shares: v1::EndedShares) {
+        self.ended.extend(shares.links);
+        self.ended_grants.extend(shares.grants);
+        if shares.more > 0 {
+            self.warnings
+                .push(format!("{} more links or grants have ended, which are not named", shares.more));
+        }
+    }
+
+    /// A link or grant can have ended with the last file, while or after it was searched for.
     pub fn add(&mut self, other: Self) {
-        self.ended.extend(other.ended);
+        for link in other.ended {
+            if !self.ended.iter().any(|known| known.link_id == link.link_id) {
+                self.ended.push(link);
+            }
+        }
+        for grant in other.ended_grants {
+            if !self.ended_grants.iter().any(|known| (&known.path, &known.name) == (&grant.path, &grant.name))
+            {
+                self.ended_grants.push(grant);
+            }
+        }
         self.kept.extend(other.kept);
-        self.ended_grants.extend(other.ended_grants);
+        self.staying.extend(other.staying);
+        let has_ended = |id: &[u8]| self.ended.iter().any(|link| link.link_id == id);
+        self.kept.retain(|link| !has_ended(&link.link_id));
+        self.staying.retain(|(id, _)| !has_ended(id));
         self.kept_grants.extend(other.kept_grants);
         self.incomplete |= other.incomplete;
         self.warnings.extend(other.warnings);
@@ -152,7 +178,7 @@ impl LinkReport {
     }
 
     pub fn is_complete(&self) -> bool {
-        self.failure.is_none() && self.warnings.is_empty()
+        self.failure.is_none() && self.warnings.is_empty() && self.staying.is_empty()
     }
 
     pub fn ended_and_kept_json(&self) -> Value {
@@ -178,14 +204,21 @@ impl LinkReport {
 
     /// Prints the warnings. Fails if a link that had to end still works.
     pub fn outcome(self, output: Output) -> Result<(), CliError> {
+        self.staying.iter().for_each(|(_, warning)| output.warning(warning));
         self.warnings.iter().for_each(|warning| output.warning(warning));
         self.failure.map_or(Ok(()), Err)
     }
 }
 
-/// Scripts delete a folder and put it again behind the link that reads it. A bucket stays when it is emptied.
+/// Those that dfsctl ends. Scripts delete a folder and put it again behind a link of release 0.10 that reads it. A bucket stays
+/// when it is emptied.
 fn ends_on_delete(link: &v1::LinkInfo, folder: &Address) -> bool {
     link.upload.is_some() && link.path != format!("/{}/", folder.bucket)
+}
+
+/// With those that the cluster ends.
+fn ends_with_folder(link: &v1::LinkInfo, folder: &Address) -> bool {
+    (link.bound || link.upload.is_some()) && link.path != format!("/{}/", folder.bucket)
 }
 
 fn not_ended(folder: &Address, message: String) -> CliError {

@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress, RenamedPrefix, v1};
+use dfs_client::{
+    Client, Condition, DfsError, ErrorCode, FileRef, Progress, RenameOptions, RenamedPrefix, v1,
+};
 use futures::TryStreamExt;
 use serde_json::json;
 use tokio::sync::OnceCell;
@@ -16,6 +18,8 @@ use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, is_directory, nothing_under};
 use super::vacant_shares;
+use crate::folder_grant::grants_json;
+use crate::link::links_json;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
 
@@ -24,7 +28,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nMoving a directory ends the share links of all users to it and to the directories below it. Their grants move along in one step, and end otherwise.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nA directory of up to 1,024 files moves in one step, if it stays in its bucket and the new name is free. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along in one step, and end otherwise.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -43,14 +47,27 @@ pub(crate) struct MvArgs {
     /// Move a directory although links or grants that are left on the new name will share it
     #[arg(long, requires = "recursive")]
     allow_shared: bool,
+    /// Share links follow, and work on. Not into another bucket, and not those made below feature level 11
+    #[arg(long)]
+    keep_links: bool,
     /// Only if the file is at this version now
     #[arg(long, value_name = "VERSION")]
     if_version: Option<u64>,
 }
 
+impl MvArgs {
+    fn options(&self) -> RenameOptions {
+        RenameOptions { keep_links: self.keep_links, ..Default::default() }
+    }
+}
+
 pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let (from, to) = Address::parse_pair(&args.from, &args.to)?;
+    if args.keep_links && from.bucket != to.bucket {
+        return Err(CliError::usage("share links cannot follow into another bucket")
+            .with_hint("move without --keep-links, and make new links there"));
+    }
     if args.recursive {
         let listed: Vec<_> = files_under(&client, &from, Deleted::Hidden).try_collect().await?;
         if !listed.is_empty() {
@@ -64,23 +81,35 @@ pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError>
     from.file()?;
     to.file()?;
     let condition = Condition { if_version: args.if_version, if_to_version: args.no_clobber.then_some(0) };
-    let info =
-        explained(&client, &from, move_file(&client, &from, &to, condition).await, DIRECTORIES).await?;
-    let value = json!({ "from": from.to_string(), "path": to.to_string(), "version": info.version });
+    let mut links = LinkReport::default();
+    let moved = move_file(&client, &from, &to, condition, args.options()).await;
+    let (version, ended) = explained(&client, &from, moved, DIRECTORIES).await?;
+    links.record(ended);
+    let value = json!({
+        "from": from.to_string(),
+        "path": to.to_string(),
+        "version": version,
+        "ended_links": links_json(&links.ended),
+        "ended_grants": grants_json(&links.ended_grants),
+    });
     context.output.result(&value, || {
         format!("{} -> {}", format::printable(&from.to_string()), format::printable(&to.to_string()))
-    })
+    })?;
+    name_ended(links, &args, context)
 }
 
+/// Returns the new version.
 async fn move_file(
     client: &Client,
     from: &Address,
     to: &Address,
     condition: Condition,
-) -> dfs_client::Result<v1::FileInfo> {
+    options: RenameOptions,
+) -> dfs_client::Result<(u64, v1::EndedShares)> {
     let (source, destination) = (from.path(), to.path());
     if from.bucket == to.bucket {
-        return client.rename(&source, &destination, condition).await;
+        let info = client.rename_with(&source, &destination, condition, options).await?;
+        return Ok((info.version, *info.ended_shares.unwrap_or_default()));
     }
     let current = client.stat(&source).await?.version;
     if condition.if_version.is_some_and(|wanted| wanted != current) {
@@ -89,8 +118,9 @@ async fn move_file(
     let copied = client.copy(FileRef::from(&source).at_version(current), &destination, condition).await?;
     let only = Condition { if_version: Some(current), if_to_version: None };
     let deleted = client.delete(&source, only, false).await;
-    deleted.map_err(|error| error.context(format!("copied to {to}, but {from} was not deleted")))?;
-    Ok(copied)
+    let deleted =
+        deleted.map_err(|error| error.context(format!("copied to {to}, but {from} was not deleted")))?;
+    Ok((copied.version, deleted.ended_shares.unwrap_or_default()))
 }
 
 async fn move_tree(
@@ -132,23 +162,27 @@ async fn move_tree(
         }
         links
     };
-    if let Some(report) = move_atomically(client, from, &base, args, context).await? {
-        return finish(report, end_links().await, context);
+    let mut by_cluster = LinkReport::default();
+    if let Some((report, ended)) = move_atomically(client, from, &base, args, context).await? {
+        by_cluster.record(ended);
+        by_cluster.add(end_links().await);
+        return finish(report, by_cluster, args, context);
     }
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
-    let unknown = Mutex::new(Vec::<String>::new());
+    let (unknown, by_cluster) = (Mutex::new(Vec::<String>::new()), Mutex::new(by_cluster));
     let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
-        let moved = move_file(client, &from, &to, condition).await;
+        let moved = move_file(client, &from, &to, condition, args.options()).await;
         if moved.as_ref().is_err_and(|error| error.code == ErrorCode::UnknownOutcome) {
             unknown.lock().unwrap_or_else(PoisonError::into_inner).push(from.path());
         }
-        let moved = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        let (version, ended) = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        by_cluster.lock().unwrap_or_else(PoisonError::into_inner).record(ended);
         links.get_or_init(&end_links).await;
         progress.add_file();
-        Ok(json!({ "path": to.to_string(), "version": moved.version }))
+        Ok(json!({ "path": to.to_string(), "version": version }))
     })
     .await;
     drop(bar);
@@ -164,7 +198,9 @@ async fn move_tree(
             ));
         }
     }
-    finish(report, links.into_inner().unwrap_or_default(), context)
+    let mut links = links.into_inner().unwrap_or_default();
+    links.add(by_cluster.into_inner().unwrap_or_else(PoisonError::into_inner));
+    finish(report, links, args, context)
 }
 
 /// False also if the cluster does not tell: an ended link does not come back.
@@ -193,13 +229,13 @@ async fn move_atomically(
     to: &Address,
     args: &MvArgs,
     context: &Context,
-) -> Result<Option<Report>, CliError> {
+) -> Result<Option<(Report, v1::EndedShares)>, CliError> {
     // The marker of an empty directory would be replaced.
     if from.bucket != to.bucket || (args.no_clobber && is_directory(client, to).await?) {
         return Ok(None);
     }
     let start = Instant::now();
-    let moved = match client.rename_prefix(&from.folder(), &to.folder()).await {
+    let moved = match client.rename_prefix_with(&from.folder(), &to.folder(), args.options()).await {
         Ok(RenamedPrefix::Moved(moved)) => moved,
         Ok(RenamedPrefix::NotAtomic(why)) => {
             context.output.note(format::printable(&format!("moving file by file: {why}")));
@@ -219,19 +255,31 @@ async fn move_atomically(
         let path = Address { bucket: to.bucket.clone(), key: file.key.clone() };
         json!({ "path": path.to_string(), "version": file.version })
     };
-    Ok(Some(Report {
+    let report = Report {
         files: moved.renamed.iter().map(file).collect(),
         more_files: moved.renamed.is_empty().then_some(moved.files as usize),
         seconds: start.elapsed().as_secs_f64(),
         ..Report::default()
-    }))
+    };
+    Ok(Some((report, moved.ended_shares.unwrap_or_default())))
 }
 
-fn finish(report: Report, links: LinkReport, context: &Context) -> Result<(), CliError> {
+fn finish(report: Report, links: LinkReport, args: &MvArgs, context: &Context) -> Result<(), CliError> {
     let moved = report.finish_with(context.output, "moved", links.ended_and_kept_json());
-    links.ended_lines().iter().for_each(|line| context.output.note(line));
     // Files that stay were printed, so of two errors that about the links is the one to return.
-    links.outcome(context.output).and(moved)
+    name_ended(links, args, context).and(moved)
+}
+
+fn name_ended(links: LinkReport, args: &MvArgs, context: &Context) -> Result<(), CliError> {
+    links.ended_lines().iter().for_each(|line| context.output.note(line));
+    let is_lost = args.keep_links && !links.ended.is_empty();
+    links.outcome(context.output)?;
+    if is_lost {
+        return Err(CliError::failed("the files have moved, but not all share links could follow").with_hint(
+            "those of a directory that is merged or left empty end, and so do those made below feature level 11: make new ones",
+        ));
+    }
+    Ok(())
 }
 
 /// If the target is a directory, the file keeps its name.

@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
 use dfsctl_kit::countdown::Countdown;
@@ -34,10 +35,10 @@ pub(crate) struct RmArgs {
     /// dfs://BUCKET/KEY
     #[arg(required = true, value_name = "FILE")]
     files: Vec<String>,
-    /// Delete everything below a directory. Its grants and upload links end for good. Links that read it stay, and are named
+    /// Delete everything below a directory. Its grants and links end for good, and are named
     #[arg(long, short)]
     recursive: bool,
-    /// Also leave the grants and upload links of a directory. They apply to whatever is put there later
+    /// Leave the grants and links of a directory that loses its last file. They apply to whatever is put there later
     #[arg(long)]
     keep_shared: bool,
     /// Do not fail if a file does not exist, and neither ask nor wait before a directory is purged
@@ -135,9 +136,11 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let progress = Progress::new();
     let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
     let (any_deleted, any_unchecked) = (AtomicBool::new(false), AtomicBool::new(false));
+    let by_cluster = Mutex::new(LinkReport::default());
     let mut report = run_calls(jobs, async |(job, folder): (Job, Option<usize>)| {
         let is_early = !any_deleted.load(Ordering::Relaxed);
-        let (path, version) = (job.address.to_string(), delete(&client, &job, &args, &any_unchecked).await);
+        let (path, version) =
+            (job.address.to_string(), delete(&client, &job, &args, &any_unchecked, &by_cluster).await);
         progress.add_file();
         any_deleted.fetch_or(matches!(version, Ok(Some(_))), Ordering::Relaxed);
         // As soon as one file has gone: a delete that is refused leaves the links, and one that stops halfway does not.
@@ -173,6 +176,7 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let untouched: Vec<&Address> = untouched.map(|(address, _)| *address).collect();
     let mut links = LinkReport::find(&client, &untouched).await;
     folders.into_iter().filter_map(|(_, ended)| ended.into_inner()).for_each(|ended| links.add(ended));
+    links.add(by_cluster.into_inner().unwrap_or_else(PoisonError::into_inner));
     if args.dry_run {
         return print_dry_run(report, &links, &args, context).and(links.outcome(context.output));
     }
@@ -231,6 +235,7 @@ async fn delete(
     job: &Job,
     args: &RmArgs,
     unchecked: &AtomicBool,
+    ended: &Mutex<LinkReport>,
 ) -> Result<Option<u64>, CliError> {
     let mut file = FileRef::from(job.address.path());
     if let Some(version) = args.version {
@@ -242,6 +247,7 @@ async fn delete(
         if_version,
         purge: args.purge,
         bypass_retention: args.bypass,
+        keep_shares: args.keep_shared,
         ..Default::default()
     };
     let version = match (args.dry_run, job.listed) {
@@ -260,7 +266,13 @@ async fn delete(
                 purged => purged.map(|done| done.version),
             }
         }
-        (false, _) => client.delete_as(file, request).await.map(|done| done.version),
+        (false, _) => client.delete_as(file, request).await.map(|done| {
+            ended
+                .lock()
+                .unwrap_or_else(PoisonError::into_inner)
+                .record(done.ended_shares.unwrap_or_default());
+            done.version
+        }),
     };
     match version {
         Err(error) if args.force && error.code == ErrorCode::NotFound => Ok(None),

@@ -16,13 +16,16 @@ import { Lock } from "./bucket/lock.js";
 import { Notifications } from "./bucket/notifications.js";
 import { Policy } from "./bucket/policy.js";
 import { Tags } from "./bucket/tags.js";
+import { linkPolicyCard } from "./link-policy.js";
 
 /** Only during a conversion, because each of an administrator's reads leaves an audit record. */
 const POLL_MS = 3000;
 
 /** @param {{bucket: dfs.Bucket}} props */
-const Access = ({ bucket }) =>
-  card("People", html`<div class="padded stack">${h(People, { path: `/${bucket.name}/` })}</div>`);
+const Access = ({ bucket }) => [
+  card("People", html`<div class="padded stack">${h(People, { path: `/${bucket.name}/` })}</div>`),
+  linkPolicyCard(bucket.name, bucket.linkPolicy),
+];
 
 /** @import { FunctionComponent } from "preact" */
 /** @type {[tab: string, label: string, import("../ui/icons.js").IconName, FunctionComponent<{bucket: dfs.Bucket}>][]} */

@@ -1,5 +1,6 @@
 // Users and groups.
 import { PAGE_ROWS } from "../files/listing.js";
+import { call } from "../lib/api.js";
 import { bytes, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href, replaceRoute } from "../lib/route.js";
@@ -8,6 +9,7 @@ import { menuButton } from "../ui/menu.js";
 import { badge, button, card, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
 import { addGroup, addServiceAccount, editMembers, editUser, membersOf, removePrincipal } from "./accounts.js";
 import { addPerson, invite, revokeInvitation } from "./invitations.js";
+import { linkPolicyCard } from "./link-policy.js";
 import { symbol } from "./parts.js";
 import { changePassword, isSelf } from "./password.js";
 import { allPrincipals, roleName } from "./principals.js";
@@ -94,6 +96,7 @@ const groupTable = (groups, all) =>
 
 /** @param {import("../lib/route.js").Route} route */
 export function Users({ query: { q = "" } }) {
+  const status = useLoad(() => call("ClusterStatus", {}), []).data;
   /** @param {{target: HTMLInputElement}} event */
   const onInput = ({ target }) => replaceRoute(href("users", "", { q: target.value }));
   /** @param {dfs.PrincipalInfo[]} all @param {boolean} ofGroups */
@@ -118,5 +121,6 @@ export function Users({ query: { q = "" } }) {
       useLoad(allPrincipals, []),
       (all) => html`<div class="admin-table stack">${section(all, false)}${section(all, true)}</div>`,
     ),
+    status && linkPolicyCard("", status.linkPolicy),
   ];
 }

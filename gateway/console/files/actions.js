@@ -91,7 +91,10 @@ export async function rename(entry) {
   };
   const to = await askForm(`Rename ${entry.name}`, {
     action: "Rename",
-    fields: [field("New name", "name", { required: true, defaultValue: entry.name, onFocus }), linksNote([entry])],
+    fields: [
+      field("New name", "name", { required: true, defaultValue: entry.name, onFocus }),
+      linksNote([entry], "move"),
+    ],
     submit: ({ name }) => folder + checkedName(name) + (entry.isFolder ? "/" : ""),
   });
   if (!to || to === entry.path) return null;
@@ -126,7 +129,7 @@ async function send(verb, selection, chosen) {
     return !leaving(folder).length && `${entries.length === 1 ? "It is" : "They are"} in this folder already.`;
   };
   const [title, start] = [`${words.action} ${describe(entries)}`, parentOf(entries[0].path)];
-  const note = isMove && linksNote(entries);
+  const note = isMove && linksNote(entries, "move");
   const folder = chosen ?? (await pickFolder({ title, action: `${words.action} here`, start, refuse, note }));
   if (!folder) return false;
   const refusal = refuse(folder);
@@ -184,7 +187,7 @@ export async function remove(selection) {
   const effect = [
     entries.length > 1 && firstNames(entries),
     html`<p>${folder && "A folder is deleted with everything in it. "}${onDelete}</p>`,
-    linksNote(entries),
+    linksNote(entries, "delete"),
   ];
   if (!(await confirm(`Delete ${describe(entries)}`, "Delete", effect))) return false;
   /** @type {Item[]} */

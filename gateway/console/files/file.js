@@ -2,7 +2,7 @@
 import { h } from "preact";
 import { useRef } from "preact/hooks";
 import { call, contentUrl, ignoring } from "../lib/api.js";
-import { bytes, count, date, shown } from "../lib/format.js";
+import { actor, bytes, count, date, shown } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { extensionOf, fileKind } from "../lib/kinds.js";
 import { useLive } from "../lib/live.js";
@@ -93,7 +93,7 @@ function details(file) {
       Type: html`<span class="file-type" title=${shown(file.contentType)}>${TYPE_NAMES.get(extension) ?? shown(kind)}</span>`,
       Size: html`<span title="${count(size)} bytes">${bytes(size)}</span>`,
       Modified: date(file.updatedUnixMs),
-      ...(file.ownerName && { "Saved by": userText(file.ownerName) }),
+      ...(file.ownerName && { "Saved by": userText(actor(file.ownerName, file.byLink)) }),
       ...(date(file.createdUnixMs) !== date(file.updatedUnixMs) && { Created: date(file.createdUnixMs) }),
       ...(lockedUntil > Date.now() && { "Locked until": date(lockedUntil) }),
       ...(lock?.legalHold && { "Legal hold": "On" }),

@@ -23,6 +23,7 @@ import {
 import { useRoot } from "./list/shared.js";
 import { breadcrumbs, bucketTabs, refusal } from "./listing.js";
 import { failureText } from "./timeline/failures.js";
+import { FormerNames } from "./timeline/former.js";
 import { HOUR_MS, MomentPicker } from "./timeline/moment.js";
 import { openRestore } from "./timeline/restore.js";
 import { loadAccess, retentionMs, retentionText } from "./timeline/retention.js";
@@ -152,6 +153,7 @@ export function History({ path: typed, query }) {
   const body = whenLoaded(loaded, (access) =>
     access.rights.versions
       ? html`
+        ${h(FormerNames, { path, view: "history", at })}
         <div class="card">
           ${h(MomentPicker, { at, reachMs: retentionMs(access.bucket), choose })}
           ${isBeforeBucket ? nothingThen("This bucket did not exist yet", path) : h(EarlierFolder, { path, at, cursor: query.cursor, access })}

@@ -14,6 +14,7 @@ import { reportFailure } from "./actions.js";
 import { breadcrumbs, bucketTabs, entriesOf } from "./listing.js";
 import { list, retention } from "./operations/lookup.js";
 import { deletionsIn, emptyTrash, purge, restore, restoreDeletion } from "./operations/restoring.js";
+import { FormerNames } from "./timeline/former.js";
 import { RovingRows } from "./timeline/rows.js";
 
 /** @import { Entry } from "./listing.js" */
@@ -169,6 +170,7 @@ export function Trash({ path: typed, query: { cursor = "" } }) {
     breadcrumbs(path),
     pageHeader(userText(nameOf(path)), null, empty || null),
     bucketTabs("Trash", path),
+    h(FormerNames, { path, view: "trash" }),
     content,
     bucket && html`<small>${retention(bucket)}</small>`,
   ];

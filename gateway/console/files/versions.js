@@ -1,7 +1,7 @@
 // The versions of a file. Restoring one makes it the newest, so the present one is kept like any other.
 import { h } from "preact";
 import { call, contentUrl, ignoring } from "../lib/api.js";
-import { bytes, date } from "../lib/format.js";
+import { actor, bytes, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { bucketOf, href } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
@@ -55,9 +55,13 @@ function actions(file, current, mayRestore) {
 }
 
 /** @param {dfs.FileInfo} file @param {dfs.FileInfo | null} current */
-function savedCell({ deleted, version, updatedUnixMs, size, ownerName }, current) {
-  const state = deleted ? badge("Deleted", "bad") : version === current?.version && badge("Current", "ok");
-  const details = [!deleted && bytes(size), ownerName && `by ${ownerName}`].filter(Boolean).join(" · ");
+function savedCell({ deleted, moved, version, updatedUnixMs, size, ownerName, byLink }, current) {
+  const state = deleted
+    ? moved
+      ? badge("Moved away")
+      : badge("Deleted", "bad")
+    : version === current?.version && badge("Current", "ok");
+  const details = [!deleted && bytes(size), ownerName && `by ${actor(ownerName, byLink)}`].filter(Boolean).join(" · ");
   return html`<span class="row"><span>${exactDate(updatedUnixMs)}</span>${state}</span><small>${userText(details)}</small>`;
 }
 

@@ -70,6 +70,9 @@ export const stateName = (value) =>
       .toLowerCase(),
   );
 
+/** @type {(user: string, byLink: boolean | undefined) => string} */
+export const actor = (user, byLink) => (byLink ? `a visitor of ${user}'s link` : user);
+
 /** @param {unknown} error */
 export function errorText(error) {
   const isFromServer = error instanceof ApiError && error.cause !== "gateway_unreachable";

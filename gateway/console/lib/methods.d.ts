@@ -25,15 +25,16 @@ declare namespace dfs {
         password: string;
         maxUses: number;
         upload?: { maxBytes: number; maxFiles: number };
+        details?: LinkDetails;
       },
       { urlPath: string; expiresUnixMs: number },
     ];
     EndFolderLinks: [
       { path: string },
       {
-        ended: number;
+        ended: { path: string; user: string }[];
         kept: { path: string; user: string; why: string }[];
-        endedGrants: number;
+        endedGrants: { path: string; name: string }[];
         keptGrants: { path: string; name: string; why: string }[];
         incomplete: string | null;
       },
@@ -69,7 +70,7 @@ declare namespace dfs {
       { deletions: Deletion[]; nextCursor: string },
     ];
     PurgeTrash: [
-      { path: string; position: string; cursor?: string },
+      { path: string; position: string; withMoved?: boolean; cursor?: string },
       { purged: number; newer: number; failed: FileFailure[]; nextCursor: string },
     ];
     ProveFile: [

@@ -7,13 +7,18 @@ import { useTitle } from "../lib/state.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { pageHeader, userText } from "../ui/widgets.js";
 import { downloadOf, fileEntry, sourceOf } from "./link.js";
-import { expiry, summary } from "./terms.js";
+import { expiry, sharedBy, summary } from "./terms.js";
 
 /** @param {{facts: import("./link.js").FileFacts}} props */
 export function SharedFile({ facts }) {
   const [entry, source] = [fileEntry("", facts.file), sourceOf(facts)];
   useTitle(shown(entry.name));
-  const about = summary(bytes(facts.file.size), `Modified ${date(Date.parse(facts.file.updated_at))}`, expiry(facts));
+  const about = summary(
+    sharedBy(facts),
+    bytes(facts.file.size),
+    `Modified ${date(Date.parse(facts.file.updated_at))}`,
+    expiry(facts),
+  );
   const download = html`<a class="button primary" ...${downloadOf(facts, entry.path)}>${icon("download")}Download</a>`;
   const limited = html`
     <div class="empty preview-absent">
@@ -21,7 +26,7 @@ export function SharedFile({ facts }) {
       <p class="muted">This link allows a limited number of downloads. Download the file to open it.</p>
     </div>`;
   return [
-    pageHeader(userText(entry.name), about, download),
+    pageHeader(userText(facts.title ?? entry.name), about, download),
     html`<div class="card">${facts.limited ? limited : h(Preview, { entry, source })}</div>`,
   ];
 }

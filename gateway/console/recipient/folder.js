@@ -10,7 +10,7 @@ import { lazy } from "../ui/lazy.js";
 import { emptyState, notice, pageHeader, userText } from "../ui/widgets.js";
 import { downloadOf, entriesOf, sourceOf, urlOf } from "./link.js";
 import { follow, hrefOf, place, view } from "./place.js";
-import { expiry, summary } from "./terms.js";
+import { expiry, sharedBy, summary } from "./terms.js";
 
 /** @import { Source, Viewable } from "../files/viewer/source.js" */
 /** @typedef {"list" | "grid"} Layout */
@@ -80,11 +80,12 @@ export function SharedFolder({ facts }) {
   const entries = useMemo(() => entriesOf(folder, facts), [facts]);
   const photos = entries.filter((entry) => !entry.isFolder && source.thumbnail(entry, "grid")).length;
   const layout = useStore(chosenLayout) ?? (2 * photos > facts.files.length ? "grid" : "list");
-  const name = folder ? folder.split("/").at(-2) || "/" : facts.name;
+  const name = folder ? folder.split("/").at(-2) || "/" : (facts.title ?? facts.name);
   useTitle(shown(name));
 
   const isPart = Boolean(from || facts.next_page);
   const about = summary(
+    sharedBy(facts),
     !isPart && facts.folders.length && plural(facts.folders.length, "folder"),
     !isPart &&
       facts.files.length &&

@@ -3,6 +3,7 @@ import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { bytes, count, duration, plural, shown, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useStore, useTitle } from "../lib/state.js";
+import { field } from "../ui/forms.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { badge, button, iconButton, meter, notice, pageHeader, userText } from "../ui/widgets.js";
 import { isRefusal } from "./link.js";
@@ -11,12 +12,22 @@ import { expiry, summary } from "./terms.js";
 
 /** @import { Upload } from "./sending.js" */
 
+const WIDER_READERS = {
+  anyone: "These files will be public: anyone can read what you send, without logging in.",
+  all_users: "Every user of this server will be able to read what you send.",
+  link_holders: "Anyone who has a share link to that folder will be able to read what you send.",
+  chosen_users: "",
+};
 const MAX_ROWS = 100;
 /** Which rows are shown first if there are too many. */
 const URGENCY = ["sending", "failed", "waiting", "sent"];
 
-/** Takes what is dropped anywhere, which the browser would open in place of the page. Returns whether files hover. @param {boolean} isOpen */
-function useDrop(isOpen) {
+/**
+ * Takes what is dropped anywhere, which the browser would open in place of the page. Returns whether files hover.
+ * @param {boolean} isOpen
+ * @param {(files: File[], folders: File[]) => void} send
+ */
+function useDrop(isOpen, send) {
   const [isDragging, setDragging] = useState(false);
   useLayoutEffect(() => {
     const listening = new AbortController();
@@ -31,7 +42,7 @@ function useDrop(isOpen) {
         const file = item.getAsFile();
         if (file) (item.webkitGetAsEntry()?.isDirectory ? folders : files).push(file);
       }
-      enqueue(files, folders);
+      send(files, folders);
     };
     for (const type of /** @type {const} */ (["dragover", "dragleave", "drop"]))
       addEventListener(type, handle, { signal: listening.signal });
@@ -92,12 +103,17 @@ function progress(all) {
 /** `ended` is the refusal with which the link has ended since. @param {{allowance: import("./link.js").Allowance, ended?: unknown}} props */
 export function Inbox({ allowance, ended }) {
   const all = useStore(uploads);
-  const isDragging = useDrop(!ended);
+  const sender = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const mayBegin = () => sender.current?.reportValidity() ?? true;
+  /** @type {(files: File[], folders?: File[]) => void} */
+  const send = (files, folders) => void (mayBegin() && enqueue(files, folders, sender.current?.value));
+  const isDragging = useDrop(!ended, send);
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
-  useTitle("Send files");
+  const title = allowance.title ?? "Send files";
+  useTitle(shown(title));
   /** @param {{target: HTMLInputElement}} event */
   const onChange = ({ target }) => {
-    enqueue([...(target.files ?? [])]);
+    send([...(target.files ?? [])]);
     target.value = "";
   };
   const left = `Room for ${plural(allowance.files_left, "more file")}, ${bytes(allowance.bytes_left)} in all`;
@@ -105,13 +121,25 @@ export function Inbox({ allowance, ended }) {
   const area = html`
     <div class="empty inbox-area ${isDragging ? "hovered" : ""}">
       ${icon("upload")}<strong>Drop files here</strong>
-      ${button("Choose files", () => input.current?.click(), { kind: "primary" })}
+      ${button("Choose files", () => mayBegin() && input.current?.click(), { kind: "primary" })}
       <p class="muted">${left}<small>${expiry(allowance)}</small></p>
       <input ref=${input} type="file" multiple hidden onChange=${onChange} />
     </div>`;
+  const receiver = allowance.shared_by ? userText(allowance.shared_by) : "the person who gave you this link";
+  const warning = allowance.readers && WIDER_READERS[allowance.readers];
+  const about = html`Your files go to a folder of ${receiver}.${!warning && " Whoever has access to it can read them."}`;
+  const nameField = {
+    ref: sender,
+    required: true,
+    pattern: ".*[^\\s.].*",
+    maxlength: 40,
+    autocomplete: "name",
+    autocapitalize: "words",
+  };
   return html`
     <div class="inbox stack">
-      ${pageHeader("Send files", "They go to the person who gave you this link. The link shows them to no other visitor.")}
+      ${pageHeader(userText(title), about)}${warning && notice("warn", warning)}
+      ${allowance.asks_name && !ended && field("Your name", "sender", nameField, "It is put before the names of your files.")}
       ${ended ? notice("info", `${why}. To send more, ask the person who gave it to you for another one.`) : area}
       ${all.length > 0 && progress(all)}
     </div>`;

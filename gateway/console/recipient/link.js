@@ -6,8 +6,10 @@ import { reloadViews } from "../lib/state.js";
 
 /** @import { Source, Viewable } from "../files/viewer/source.js" */
 /** @typedef {{name: string, size: number, updated_at: string}} SharedFile */
-/** @typedef {{kind: "upload", bytes_left: number, files_left: number, expires_at: string | null}} Allowance */
-/** @typedef {{name: string, limited: boolean, expires_at?: string | null}} Terms */
+/** @typedef {{title?: string, shared_by?: string}} Caption */
+/** @typedef {"chosen_users" | "link_holders" | "all_users" | "anyone"} Readers */
+/** @typedef {Caption & {kind: "upload", bytes_left: number, files_left: number, expires_at: string | null, readers?: Readers, asks_name?: boolean}} Allowance */
+/** @typedef {Caption & {name: string, limited: boolean, expires_at?: string | null}} Terms */
 /** @typedef {Terms & {kind: "file", file: SharedFile}} FileFacts */
 /** @typedef {Terms & {kind: "folder", folders: string[], files: SharedFile[], next_page: string | null}} FolderFacts */
 

@@ -7,6 +7,7 @@ import { isRefusal, readFacts, urlOf } from "./link.js";
  * @typedef {object} Upload
  * @property {number} id
  * @property {File} file
+ * @property {string} name In the folder.
  * @property {"waiting" | "sending" | "sent" | "failed"} state
  * @property {number} sent In bytes.
  * @property {string} [error]
@@ -52,7 +53,7 @@ export function rate() {
 /** Only XMLHttpRequest reports progress. Status 0: no response. @param {Upload} upload @returns {Promise<XMLHttpRequest>} */
 function put(upload) {
   const request = new XMLHttpRequest();
-  request.open("PUT", urlOf(upload.file.name));
+  request.open("PUT", urlOf(upload.name));
   request.upload.onprogress = ({ loaded }) => {
     noteBytes(loaded - upload.sent);
     update(upload, { sent: loaded });
@@ -66,7 +67,7 @@ function put(upload) {
 
 /** A browser that is refused while it sends may see no response, so what can be known is checked first. @param {Upload} upload */
 async function send(upload) {
-  const { name, size } = upload.file;
+  const [{ name }, { size }] = [upload, upload.file];
   if (REFUSED_NAME.test(name) || new TextEncoder().encode(name).length > MAX_NAME_BYTES)
     return fail(
       upload,
@@ -114,10 +115,12 @@ async function run() {
   isRunning = false;
 }
 
-/** @param {File[]} files @param {File[]} folders They were dropped, and cannot be sent. */
-export function enqueue(files, folders = []) {
+/** @param {File[]} files @param {File[]} folders They were dropped, and cannot be sent. @param {string} sender As it was typed. */
+export function enqueue(files, folders = [], sender = "") {
+  const plain = sender.replace(/[\p{Cc}/\\\u202a-\u202e\u2066-\u2069]/gu, " ").replace(/^[\s.]+|\s+$/g, "");
+  const prefix = plain && `${plain} - `;
   /** @type {(file: File) => Upload} */
-  const added = (file) => ({ id: nextId++, file, state: "waiting", sent: 0 });
+  const added = (file) => ({ id: nextId++, file, name: prefix + file.name, state: "waiting", sent: 0 });
   const error = "A folder cannot be sent. Send the files in it, or a zip of it.";
   /** @type {Upload[]} */
   const refused = folders.map((folder) => ({ ...added(folder), state: "failed", error }));

@@ -28,11 +28,19 @@ export function ShareDialog({ path, rights: known, open }) {
     if (tab instanceof HTMLElement) tab.focus();
   }, [hasTabs]);
   return whenLoaded(known ? { data: loaded.data ?? known } : loaded, (rights) => {
+    // A manager whom the rules allow no links still ends those of others.
+    const linking = {
+      path,
+      manages: Boolean(rights?.manage),
+      mayCreate: Boolean(rights?.link),
+      mayWrite: Boolean(rights?.write),
+    };
+    const hasLinks = linking.manages || linking.mayCreate;
     const panels = {
       People: rights?.share && h(People, { path, open }),
-      Link: rights?.link && h(Links, { path, isUpload: false, made: made.reading }),
+      Link: hasLinks && h(Links, { ...linking, isUpload: false, made: made.reading }),
       "Request files":
-        isFolder && rights?.link && rights.write && h(Links, { path, isUpload: true, made: made.uploading }),
+        isFolder && hasLinks && rights?.write && h(Links, { ...linking, isUpload: true, made: made.uploading }),
       Publish: rights?.publish && h(Publication, { path }),
     };
     if (!Object.values(panels).some(Boolean)) return html`<p>You cannot share this. Ask its owner.</p>`;

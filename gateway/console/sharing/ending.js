@@ -1,6 +1,6 @@
 // A link lives no longer than the credential with which it was made. This tells the user so beforehand.
 import { call } from "../lib/api.js";
-import { DAY_MS, date, plural } from "../lib/format.js";
+import { DAY_MS, date, exactDuration, plural } from "../lib/format.js";
 
 const LIFETIME_DAYS = [1, 7, 30, 90];
 
@@ -15,16 +15,24 @@ export async function linksEndedByPassword(user) {
 }
 
 /**
- * The lifetimes in days that the server would not shorten. 0 is the longest that it gives.
+ * The lifetimes in days that the server would neither shorten nor refuse, with the longest last. 0 is none.
  * @param {dfs.NewLinkTerms | undefined} terms
  * @returns {[number, string][]}
  */
 export function expiryChoices(terms, now = Date.now()) {
   const latest = Number(terms?.latestExpiryUnixMs ?? 0);
-  const fitting = LIFETIME_DAYS.filter((days) => !latest || now + days * DAY_MS < latest);
+  const allowedMs = Number(terms?.policy?.maxLifetimeMs ?? 0) || Infinity;
+  const loginMs = latest ? latest - now : Infinity;
+  const fitting = LIFETIME_DAYS.filter((days) => days * DAY_MS < Math.min(allowedMs, loginMs));
+  const longest =
+    loginMs < allowedMs
+      ? `With this login, ${date(latest)}`
+      : allowedMs < Infinity
+        ? `In ${exactDuration(allowedMs)}, the longest allowed`
+        : "Never";
   return [
     ...fitting.map((days) => /** @type {[number, string]} */ ([days, `In ${plural(days, "day")}`])),
-    [0, latest ? `With this login, ${date(latest)}` : "Never"],
+    [allowedMs < Infinity ? allowedMs / DAY_MS : 0, longest],
   ];
 }
 

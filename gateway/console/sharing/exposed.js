@@ -3,13 +3,13 @@ import { useState } from "preact/hooks";
 import { call } from "../lib/api.js";
 import { count, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { href, nameOf, parentOf } from "../lib/route.js";
+import { bucketOf, href, nameOf, parentOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { icon } from "../ui/icons.js";
 import { badge, button, emptyState, notice, pageHeader, tabs, userText, whenLoaded } from "../ui/widgets.js";
 import { loadInventory } from "./inventory.js";
 import { endButton, granteeSymbol, itemList, place } from "./items.js";
-import { linkParts } from "./links.js";
+import { linkParts } from "./link-row.js";
 import { allGrants, revoke, setAccess } from "./people.js";
 import { publicPlaces } from "./public.js";
 import { unpublish } from "./publication.js";
@@ -132,8 +132,12 @@ function kindCard(title, items) {
 
 /** The widest audience comes first. @param {Inventory} inventory @returns {Record<string, Item[]>} */
 function kinds({ exposures, links }) {
+  const managed = new Set(exposures.map(({ bucket }) => bucket?.name));
   /** @param {(link: dfs.LinkInfo) => unknown} isWanted */
-  const linkItems = (isWanted) => links.filter(isWanted).map((link) => ({ ...place(link.path), ...linkParts(link) }));
+  const linkItems = (isWanted) =>
+    links
+      .filter(isWanted)
+      .map((link) => ({ ...place(link.path), ...linkParts(link, { manages: managed.has(bucketOf(link.path)) }) }));
   /** Shared folders can lie in each other. @param {(exposure: Exposure) => Item[]} items */
   const eachOnce = (items) => [...new Map(exposures.flatMap(items).map((item) => [item.key, item])).values()];
   return {

@@ -65,11 +65,15 @@ export class Survey {
   }
 }
 
-/** The caller's links, also ended ones, and the working links of others wherever the caller may delete. @returns {Promise<Links>} */
-export async function loadLinks(depth = 1) {
+/**
+ * The caller's links, also ended ones, and the working links of others wherever the caller may delete.
+ * @param {string} [path] The terms are those of a new link to this.
+ * @returns {Promise<Links>}
+ */
+export async function loadLinks(depth = 1, path = undefined) {
   const survey = new Survey(depth);
   const [own, all] = await Promise.all([
-    call("ListLinks", {}),
+    call("ListLinks", { path }),
     survey.list("Links of other users", async (cursor) => {
       const request = { everywhere: true, withFiles: true, cursor };
       const page = await call("ListFolderLinks", request).catch(ignoring("permission_denied"));

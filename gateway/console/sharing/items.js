@@ -7,7 +7,7 @@ import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
 import { form } from "../ui/forms.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { toast } from "../ui/overlays.js";
-import { button, userText } from "../ui/widgets.js";
+import { button, iconButton, userText } from "../ui/widgets.js";
 import { granteeIcon } from "./roles.js";
 
 /** @import { Children } from "../lib/html.js" */
@@ -21,6 +21,7 @@ import { granteeIcon } from "./roles.js";
  * @property {string} [done] Without it, `run` tells the user.
  * @property {() => Promise<unknown>} run
  */
+/** @typedef {{of: string, fields: Children, run: (values: Record<string, string>) => Promise<unknown>}} Editing */
 /**
  * @typedef {object} Item
  * @property {string} key
@@ -29,6 +30,7 @@ import { granteeIcon } from "./roles.js";
  * @property {Children[]} [details] What is false is left out.
  * @property {Children} [controls]
  * @property {Ending | false} [ending]
+ * @property {Editing | false} [editing]
  */
 
 const FIRST_ROWS = 20;
@@ -69,25 +71,25 @@ export const endButton = (text, label, act) =>
   html`<button type="button" class="button share-end" aria-label=${shown(label)} onClick=${act}>${text}</button>`;
 
 /** @param {Item} item */
-function Row({ symbol, title, details = [], controls, ending }) {
+function Row({ symbol, title, details = [], controls, ending, editing }) {
   // Null: it has not asked yet, so the focus is elsewhere.
-  const [isAsking, ask] = useState(/** @type {boolean | null} */ (null));
+  const [asking, ask] = useState(/** @type {"ending" | "editing" | "" | null} */ (null));
   const element = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
-    const target = element.current?.querySelector(isAsking ? "form button" : ".share-end");
-    if (isAsking !== null && target instanceof HTMLElement) target.focus();
-  }, [isAsking]);
+    const target = element.current?.querySelector(asking ? "form :is(input, button)" : ".share-end");
+    if (asking !== null && target instanceof HTMLElement) target.focus();
+  }, [asking]);
   const said = details
     .filter(Boolean)
     .map((detail, index, all) => [html`<span>${detail}${index < all.length - 1 && " ·"}</span>`, " "]);
   const question =
     ending &&
-    isAsking &&
+    asking === "ending" &&
     form({
       action: ending.action,
       danger: true,
       fields: html`<p>${ending.effect}</p>`,
-      cancel: () => ask(false),
+      cancel: () => ask(""),
       async submit() {
         await ending.run();
         keepFocus();
@@ -95,11 +97,21 @@ function Row({ symbol, title, details = [], controls, ending }) {
         if (ending.done) toast(ending.done);
       },
     });
-  const end = ending && !isAsking && endButton(ending.action, `${ending.action}: ${ending.of}`, () => ask(true));
+  const editor =
+    editing &&
+    asking === "editing" &&
+    form({
+      action: "Save",
+      fields: editing.fields,
+      cancel: () => ask(""),
+      submit: (values) => editing.run(values).then(() => ask("")),
+    });
+  const edit = editing && !asking && iconButton("edit", `Change link: ${editing.of}`, () => ask("editing"));
+  const end = ending && !asking && endButton(ending.action, `${ending.action}: ${ending.of}`, () => ask("ending"));
   return html`
     <li ref=${element}>
       ${symbol}<div class="share-text">${title}${said.length > 0 && html`<small>${said}</small>`}</div>
-      <div class="share-controls">${controls}${end}</div>${question}
+      <div class="share-controls">${controls}${edit}${end}</div>${question}${editor}
     </li>`;
 }
 

@@ -1,7 +1,8 @@
 // Links that give files, and links that take them.
 import { useLayoutEffect, useRef } from "preact/hooks";
-import { account, call, isAdmin, options } from "../lib/api.js";
-import { bytes, count, DAY_MS, date, plural } from "../lib/format.js";
+import { checkbox } from "../admin/fields.js";
+import { account, call, options } from "../lib/api.js";
+import { bytes, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { nameOf } from "../lib/route.js";
 import { useLoad, useStore } from "../lib/state.js";
@@ -11,6 +12,8 @@ import { button, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { EARLIER_END, expiryChoices } from "./ending.js";
 import { covers, forgetLinks, loadLinks } from "./exposure.js";
 import { isBucket, roundIcon, titledList } from "./items.js";
+import { keepFolder } from "./keep-folder.js";
+import { expiry, labelField, lifetimeMs, linkParts } from "./link-row.js";
 
 /** @import { Store } from "../lib/state.js" */
 /** @import { Item } from "./items.js" */
@@ -23,45 +26,6 @@ const WHOLE_NUMBER = { type: "number", min: 1, max: 1_000_000_000, inputmode: "n
 
 /** @param {string} path */
 export const publicUrl = (path) => options.webUrl.replace(/\/+$/, "") + path;
-
-/** @param {string | number} unixMs */
-const expiry = (unixMs) => (Number(unixMs) ? `Expires ${date(unixMs)}` : "No expiry");
-
-/** @param {dfs.LinkInfo} link */
-function usage({ upload, uses, maxUses }) {
-  if (!upload) return maxUses === "0" ? plural(uses, "download") : `${count(uses)} of ${plural(maxUses, "download")}`;
-  return `${count(upload.files)} of ${plural(upload.maxFiles, "file")}, ${bytes(upload.bytes)} of ${bytes(upload.maxBytes)}`;
-}
-
-/** All of a link's row but its beginning. @param {dfs.LinkInfo} link @param {() => void} [onEnd] */
-export function linkParts(link, onEnd) {
-  const { linkId, path, user, ended } = link;
-  const isOwn = user === account.value?.name;
-  const mayRemove = isOwn || isAdmin();
-  const mayEnd = mayRemove || path.endsWith("/");
-  const run = async () => {
-    await call(mayRemove ? "RemoveLink" : "EndFolderLink", { linkId });
-    forgetLinks();
-    onEnd?.();
-  };
-  return {
-    key: linkId,
-    details: [
-      !isOwn && ["By ", userText(user)],
-      ended ? `Created ${date(link.createdUnixMs)}` : expiry(link.expiresUnixMs),
-      link.hasPassword && "Password",
-      usage(link),
-      !mayEnd && "Only its maker or an administrator can end it",
-    ],
-    ending: mayEnd && {
-      action: ended ? "Remove" : "End link",
-      of: nameOf(path),
-      effect: `This link ${ended ? "will never work again" : "stops working for good"}. The files stay.`,
-      done: ended ? "Link removed" : "Link ended",
-      run,
-    },
-  };
-}
 
 /** @param {boolean} isUpload */
 const limitFields = (isUpload) =>
@@ -79,15 +43,17 @@ const limitFields = (isUpload) =>
 
 /** @param {string} path @param {boolean} isUpload */
 function purpose(path, isUpload) {
-  if (isUpload) return "Anyone with the link can add files here, without an account. They cannot see or replace any.";
+  if (isUpload)
+    return "Anyone with the link can add files here, without an account. The link lets them neither see nor replace any. Whoever has access to this folder can read what they send.";
   const what = path.endsWith("/") ? "all files here, also later ones" : "this file";
   return `Anyone with the link can view and download ${what}. They need no account.`;
 }
 
 /** @param {LinkProps} props @param {dfs.NewLinkTerms} [terms] */
-function linkForm({ path, isUpload, made }, terms) {
+function linkForm({ path, isUpload, mayWrite, made }, terms) {
   const choices = expiryChoices(terms);
-  const usual = choices.some(([days]) => days === USUAL_DAYS) ? USUAL_DAYS : 0;
+  const usual = choices.some(([days]) => days === USUAL_DAYS) ? USUAL_DAYS : choices.at(-1)?.[0];
+  const required = terms?.policy?.needsPassword;
   const earlier = terms && EARLIER_END[terms.endsWith];
   return form({
     action: isUpload ? "Create upload link" : "Create link",
@@ -96,13 +62,34 @@ function linkForm({ path, isUpload, made }, terms) {
       html`<div class="share-group">${select("Expires", "days", choices, usual)}${earlier && html`<small>${earlier}</small>`}</div>`,
       html`<div class="inline share-limits">
         ${limitFields(isUpload)}
-        ${field("Password", "password", { type: "password", autocomplete: "new-password", placeholder: "None" })}
+        ${field("Password", "password", { type: "password", autocomplete: "new-password", required, placeholder: required ? "Required" : "None" })}
       </div>`,
+      html`<details class="share-more">
+        <summary>Label and page</summary>
+        <div class="stack">
+          ${labelField()}${isUpload && field("Title of its page", "title", { maxlength: 255, placeholder: "Send files" })}
+          ${checkbox("Show visitors my name", "showsMaker")}
+          ${isUpload && checkbox("Ask visitors for their name", "asksName", {}, "What they type is put before the names of their files.")}
+        </div>
+      </details>`,
     ],
-    async submit({ days, password, uses, size, files }) {
+    async submit({ days, password, uses, size, files, label, title = "", showsMaker, asksName }) {
       const upload = isUpload ? { maxBytes: Number(size), maxFiles: Number(files) } : undefined;
-      const lifetimeMs = Number(days) * DAY_MS;
-      const link = await call("NewLink", { path, lifetimeMs, password, maxUses: Number(uses ?? 0), upload });
+      const details = {
+        label: label.trim(),
+        title: title.trim(),
+        showsMaker: Boolean(showsMaker),
+        asksName: Boolean(asksName),
+      };
+      const link = await call("NewLink", {
+        path,
+        lifetimeMs: lifetimeMs(days),
+        password,
+        maxUses: Number(uses ?? 0),
+        upload,
+        details,
+      });
+      if (mayWrite) await keepFolder(path);
       forgetLinks();
       made.set({ url: publicUrl(link.urlPath), expiresUnixMs: link.expiresUnixMs });
     },
@@ -144,13 +131,25 @@ function overlapWarning({ path, isUpload }, links) {
   );
 }
 
-/** @typedef {{path: string, isUpload: boolean, made: Store<NewLink | null>}} LinkProps */
+/** @param {string} path @param {dfs.UploadReaders | undefined} readers */
+function readersNote(path, readers) {
+  const name = userText(nameOf(path));
+  const advice = "Their page will say so. For private files, choose a folder that is not shared.";
+  const circle = {
+    UPLOAD_READERS_ANYONE: html`<strong>${name} is public:</strong> anyone, without logging in,`,
+    UPLOAD_READERS_ALL_USERS: html`${name} is shared widely: every user of this server`,
+    UPLOAD_READERS_LINK_HOLDERS: html`Anyone with a share link to ${name}, or to a folder above it,`,
+  }[/** @type {string} */ (readers)];
+  return circle && notice("warn", html`${circle} will be able to read what visitors send. ${advice}`);
+}
+
+/** @typedef {{path: string, isUpload: boolean, manages: boolean, mayCreate: boolean, mayWrite: boolean, made: Store<NewLink | null>}} LinkProps */
 
 /** @param {LinkProps} props */
 export function Links(props) {
-  const { path, isUpload, made } = props;
+  const { path, isUpload, manages, mayCreate, made } = props;
   const fresh = useStore(made);
-  const loaded = useLoad(() => loadLinks(), []);
+  const loaded = useLoad(() => loadLinks(1, path), []);
   // An upload link takes files only into its own folder.
   const isRelevant = (/** @type {dfs.LinkInfo} */ link) =>
     !link.ended && (isUpload ? link.upload && link.path === path : !link.upload && covers(link.path, path));
@@ -162,16 +161,20 @@ export function Links(props) {
       const newest = relevant.find((link) => link.path === path && link.user === account.value?.name);
       /** @param {dfs.LinkInfo} link @returns {Item} */
       const item = (link) => ({
-        ...linkParts(link, () => link === newest && made.set(null)),
+        ...linkParts(link, { manages, terms, onEnd: () => link === newest && made.set(null) }),
         symbol: roundIcon(isUpload ? "inbox" : "link"),
         title:
           link.path === path
             ? `Created ${date(link.createdUnixMs)}`
             : [`Link to the whole ${isBucket(link.path) ? "bucket" : "folder"} `, userText(nameOf(link.path))],
       });
+      const readers = isUpload ? terms?.uploadReaders : undefined;
+      const overlap = overlapWarning(props, links);
       return [
-        overlapWarning(props, links),
-        !fresh && linkForm(props, terms),
+        overlap,
+        !(overlap && readers === "UPLOAD_READERS_LINK_HOLDERS") && readersNote(path, readers),
+        !fresh &&
+          (mayCreate ? linkForm(props, terms) : notice("info", "The rules for links let you create none here.")),
         titledList("Existing links", relevant.map(item)),
         gaps.map(({ text }) => notice("warn", text)),
       ];

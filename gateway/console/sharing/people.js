@@ -12,6 +12,7 @@ import { picker } from "../ui/picker.js";
 import { button, iconButton, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { covers } from "./exposure.js";
 import { granteeSymbol, isBucket, keepFocus, titledList } from "./items.js";
+import { keepFolder } from "./keep-folder.js";
 import { ALL_USERS, EVERYONE, granteeIcon, granteeName, roleEffect, roleName, rolesFor } from "./roles.js";
 
 /** @import { Item } from "./items.js" */
@@ -19,10 +20,12 @@ import { ALL_USERS, EVERYONE, granteeIcon, granteeName, roleEffect, roleName, ro
 /** Of a folder or of a bucket. @typedef {dfs.Permission & {path: string}} Grant */
 
 /** @type {(path: string, name: string, actions: number) => Promise<unknown>} */
-export const setAccess = (path, name, actions) =>
-  isBucket(path)
-    ? call("ShareBucket", { bucket: bucketOf(path), with: name, actions })
-    : call("ShareFolder", { path, with: name, actions });
+export async function setAccess(path, name, actions) {
+  if (isBucket(path)) return call("ShareBucket", { bucket: bucketOf(path), with: name, actions });
+  const response = await call("ShareFolder", { path, with: name, actions });
+  if (actions) await keepFolder(path);
+  return response;
+}
 
 /** @type {(bucket: dfs.Bucket | undefined, folders: dfs.FolderGrant[]) => Grant[]} */
 export const allGrants = (bucket, folders) => [

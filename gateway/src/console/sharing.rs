@@ -1,7 +1,7 @@
 //! Share links and publications. The SDK computes a part of each, so they cannot be relayed.
 
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::v1::{FileInfo, ListPublicationsRequest, PublicationInfo, UploadLimits};
+use dfs_client::v1::{FileInfo, LinkDetails, ListPublicationsRequest, PublicationInfo, UploadLimits};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
 use dfs_types::Step;
 use dfs_types::limits::{GIB, PUBLISHING_BYTES};
@@ -24,6 +24,17 @@ pub struct LinkForm {
     password: String,
     max_uses: u64,
     upload: Option<UploadForm>,
+    #[serde(default)]
+    details: DetailsForm,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase", deny_unknown_fields)]
+struct DetailsForm {
+    label: String,
+    title: String,
+    shows_maker: bool,
+    asks_name: bool,
 }
 
 #[derive(Deserialize)]
@@ -41,9 +52,11 @@ pub struct PathForm {
 }
 
 pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
-    let LinkForm { path, lifetime_ms, password, max_uses, upload } = form;
+    let LinkForm { path, lifetime_ms, password, max_uses, upload, details } = form;
+    let DetailsForm { label, title, shows_maker, asks_name } = details;
+    let details = LinkDetails { label, title, shows_maker, asks_name };
     let upload = upload.map(|UploadForm { max_bytes, max_files }| UploadLimits { max_bytes, max_files });
-    let options = LinkOptions { lifetime_ms, password: password.into(), max_uses, upload };
+    let options = LinkOptions { lifetime_ms, password: password.into(), max_uses, upload, details };
     let link = client.create_link(&path, &options).await?;
     Ok(json!({ "urlPath": link.url_path.as_str(), "expiresUnixMs": link.info.expires_unix_ms }))
 }
@@ -58,9 +71,12 @@ pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> R
         .kept_grants
         .iter()
         .map(|(grant, why)| json!({ "path": grant.path, "name": grant.name, "why": why.message }));
+    let ended = links.ended.iter().map(|link| json!({ "path": link.path, "user": link.user }));
+    let ended_grants =
+        links.ended_grants.iter().map(|grant| json!({ "path": grant.path, "name": grant.name }));
     Ok(json!({
-        "ended": links.ended.len(),
-        "endedGrants": links.ended_grants.len(),
+        "ended": ended.collect::<Vec<_>>(),
+        "endedGrants": ended_grants.collect::<Vec<_>>(),
         "keptGrants": kept_grants.collect::<Vec<_>>(),
         "kept": kept.collect::<Vec<_>>(),
         "incomplete": links.incomplete.map(|why| why.message),

@@ -5,7 +5,8 @@
 
 use dfs_client::restore::trash_page;
 use dfs_client::v1::FileInfo;
-use dfs_client::{Client, Condition, DfsError, ErrorCode, Result};
+use dfs_client::v1::list_entry::Kind;
+use dfs_client::{Client, Condition, DfsError, ErrorCode, Listing, Result};
 use dfs_types::path::split_path;
 use futures::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -32,11 +33,15 @@ pub struct DeletionsForm {
 }
 
 #[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct PurgeForm {
     path: String,
     /// Of the listing that the user has seen. What was deleted later stays in the trash.
     position: Version,
+    /// Also the versions that moved files have left under their old names. The trash does not list them, but they keep a bucket
+    /// from being deleted.
+    #[serde(default)]
+    with_moved: bool,
     #[serde(default)]
     cursor: String,
 }
@@ -68,7 +73,10 @@ pub async fn list_deletions(client: &Client, form: DeletionsForm) -> Result<Valu
 
 pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
     let (bucket, prefix) = folder(&form.path)?;
-    let (files, next_cursor) = trash_page(client, &bucket, prefix, &form.cursor).await?;
+    let (files, next_cursor) = match form.with_moved {
+        true => markers_page(client, &bucket, prefix, &form.cursor).await?,
+        false => trash_page(client, &bucket, prefix, &form.cursor).await?,
+    };
     let listed = files.len();
     let seen: Vec<(String, u64)> = files
         .into_iter()
@@ -83,6 +91,22 @@ pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
         "failed": failed,
         "nextCursor": next_cursor,
     }))
+}
+
+async fn markers_page(
+    client: &Client,
+    bucket: &str,
+    prefix: &str,
+    cursor: &str,
+) -> Result<(Vec<FileInfo>, String)> {
+    let listing =
+        Listing { include_deleted: true, cursor: cursor.to_owned(), ..Listing::under(bucket, prefix) };
+    let page = client.list(listing).await?;
+    let markers = page.entries.into_iter().filter_map(|entry| match entry.kind? {
+        Kind::File(info) if info.deleted => Some(info),
+        _ => None,
+    });
+    Ok((markers.collect(), page.next_cursor))
 }
 
 #[derive(Clone, Copy)]

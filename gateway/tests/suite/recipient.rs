@@ -209,7 +209,7 @@ async fn a_password_becomes_a_cookie_that_every_gateway_takes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_page_of_an_upload_link_learns_its_limits_and_no_name() {
     let bench = bench(Link { password: "sesame".into(), ..link("d/") }, &[("d/a.gif", GIF)]).await;
-    let allowance = UploadAllowance { bytes_left: 1000, files_left: 3, expires_unix_ms: 0 };
+    let allowance = UploadAllowance { bytes_left: 1000, files_left: 3, ..Default::default() };
     bench.cluster.world.lock().metadata.link_allowance = Some(allowance);
     let unlocked = get(&bench, "?unlock", RIGHT).await;
     let cookie = format!("cookie: {}\r\n", unlocked.header("set-cookie").unwrap().split(';').next().unwrap());

@@ -15,7 +15,8 @@ async fn bench(takes_uploads: bool) -> Bench {
     {
         let mut world = bench.cluster.world.lock();
         world.metadata.links.insert(vec![0xab; 16].into(), Link { key: "in/".into(), ..Default::default() });
-        let allowance = UploadAllowance { bytes_left: BYTES_LEFT as u64, files_left: 9, expires_unix_ms: 0 };
+        let allowance =
+            UploadAllowance { bytes_left: BYTES_LEFT as u64, files_left: 9, ..Default::default() };
         world.metadata.link_allowance = takes_uploads.then_some(allowance);
     }
     bench

@@ -18,7 +18,9 @@ function withUnit(name, value) {
 export function detailPairs(details) {
   const pairs = [...details.matchAll(PAIR)];
   if (pairs.map(([whole]) => whole).join("") !== details) return [["", details]];
+  const hasLevel = pairs.some(([, name]) => name === "access");
   return pairs
+    .filter(([, name]) => !hasLevel || name !== "actions")
     .map(([, name, value]) => withUnit(name, value))
     .map(([name, value]) => [capitalized(name.replaceAll("_", " ")), value]);
 }

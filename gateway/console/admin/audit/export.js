@@ -12,7 +12,7 @@ import { flatRecord, whatHappened } from "./record.js";
 /** The file is made in the page's memory. */
 const MAX_EXPORTED = 100_000;
 
-/** @type {(keyof FlatRecord)[]} */
+/** @type {Exclude<keyof FlatRecord, "by_link">[]} */
 const COLUMNS = [
   "at",
   "user",
@@ -33,9 +33,13 @@ const COLUMNS = [
 /** @param {FlatRecord[]} records @param {string[]} gaps */
 const asCsv = (records, gaps) =>
   csvText([
-    [...COLUMNS, "description"],
-    ...records.map((record) => [...COLUMNS.map((column) => record[column]), whatHappened(record)]),
-    ...gaps.map((gap) => [`Incomplete: ${gap}`, ...COLUMNS.map(() => "")]),
+    [...COLUMNS, "description", "by_link"],
+    ...records.map((record) => [
+      ...COLUMNS.map((column) => record[column]),
+      whatHappened(record),
+      record.by_link ? "yes" : "",
+    ]),
+    ...gaps.map((gap) => [`Incomplete: ${gap}`, ...COLUMNS.map(() => ""), ""]),
   ]);
 
 /** A file that lacks records says so in its name. @param {Awaited<ReturnType<typeof readAudit>>} found @param {Format} format */

@@ -62,6 +62,8 @@ const OPERATIONS = new Map(
     SetCors: "Change CORS rules",
     SetFileAccess: "Change a file's ACL",
     SetLifecycle: "Change lifecycle rules",
+    SetLink: "Change a link's label or expiry",
+    SetLinkPolicy: "Change the rules for links",
     SetLock: "Change a file's lock",
     SetMaintenance: "Begin or end a maintenance",
     SetMembership: "Change a group's members",
@@ -143,7 +145,7 @@ function address(octets) {
 }
 
 /** @param {import("./read.js").Found} found */
-export function flatRecord({ member, number, user, record }) {
+export function flatRecord({ member, number, user, byLink, record }) {
   const [asked, unixMs, error] = [record?.asked, Number(record?.unixMs ?? 0), record?.error ?? 0];
   return {
     at: new Date(unixMs).toISOString().replace(/\.\d+Z/, "Z"),
@@ -152,6 +154,7 @@ export function flatRecord({ member, number, user, record }) {
     number: Number(number),
     event: record?.event ?? "",
     user,
+    by_link: byLink,
     credential_id: uuid(octetsOf(record?.credentialId || record?.principalId)),
     server: record?.nodeId ?? "",
     operation: asked?.operation ?? "",

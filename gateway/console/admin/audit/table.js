@@ -1,5 +1,5 @@
 // Audit records as rows. Only what was refused, and security events, have a color.
-import { count } from "../../lib/format.js";
+import { actor, count } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { badge, table, userText } from "../../ui/widgets.js";
 import { symbol } from "../parts.js";
@@ -34,6 +34,9 @@ function outcome({ event, result, count: times }) {
   return result !== "ok" && badge(`Refused${times > 1 ? ` ${count(times)}×` : ""}: ${codeName(result)}`, "bad");
 }
 
+/** @param {FlatRecord} record */
+const who = ({ user, by_link, server }) => userText(actor(user, by_link) || server);
+
 /** @param {[string, string]} pair */
 const detail = ([label, value]) => html`<span>${label} ${userText(value)}</span>`;
 
@@ -47,7 +50,7 @@ const what = (record) => html`
         ${record.path && userText(record.path)}${outcome(record)}
       </div>
       <small class="admin-words admin-details" title=${record.details}>${detailPairs(record.details).map(detail)}</small>
-      <small class="admin-narrow">${userText(record.user || record.server)} · ${TIME.format(record.unix_ms)}</small>
+      <small class="admin-narrow">${who(record)} · ${TIME.format(record.unix_ms)}</small>
     </div>
   </div>`;
 
@@ -55,7 +58,7 @@ const what = (record) => html`
 export const auditTable = (records) =>
   table(records, ({ log, number }) => `${log} ${number}`, [
     ["What", what, "grow"],
-    ["User", ({ user, server }) => userText(user || server), "wide"],
+    ["User", who, "wide"],
     ["Address", ({ address }) => address, "wide"],
     ["Time", ({ at, unix_ms }) => html`<time title=${at}>${TIME.format(unix_ms)}</time>`, "number wide"],
   ]);

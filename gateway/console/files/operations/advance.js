@@ -3,7 +3,7 @@ import { ApiError, call, hasCode, ignoring } from "../../lib/api.js";
 import { errorText, plural } from "../../lib/format.js";
 import { failureText } from "../timeline/failures.js";
 import { BATCH_FILES, fileBatch, treeBatch } from "./batches.js";
-import { endSharing } from "./links.js";
+import { endedTexts, endSharing } from "./links.js";
 import { hasFiles, isTransient } from "./lookup.js";
 import { isMarker, pathOf } from "./plan.js";
 import { outcomeOf, perform, reasonFor } from "./steps.js";
@@ -122,6 +122,7 @@ export async function settle(operation) {
 /** @param {Operation} operation @param {Batch} batch */
 async function endBatch(operation, { chains, problems, next, leaves }) {
   const whole = chains.filter((chain) => chain.every(({ made }) => made));
+  for (const { ended } of chains.flat()) if (ended) noteEnded(operation, ended);
   // Work that is refused leaves the links, and work that is stopped does not.
   if (leaves && (whole.length || (await isInUse(leaves)) === false)) await unshare(operation, leaves);
   for (const [step] of whole) {
@@ -129,7 +130,7 @@ async function endBatch(operation, { chains, problems, next, leaves }) {
     if (step.action === "folder" && !step.keys) operation.plan.outcome ??= `Folder ${operation.plan.verb}`;
     operation.progress.files += step.keys?.filter((key) => !key.endsWith("/")).length ?? Number(!isMarker(step));
   }
-  const done = chains.map((chain) => chain.filter(({ made }) => made).map(({ keys, ...step }) => step));
+  const done = chains.map((chain) => chain.filter(({ made }) => made).map(({ keys, ended, ...step }) => step));
   await operation.commit(
     done.filter((chain) => chain.length),
     problems,
@@ -141,11 +142,17 @@ async function endBatch(operation, { chains, problems, next, leaves }) {
 async function unshare(operation, folder) {
   const { progress } = operation;
   if (progress.unshared === folder) return;
-  const { links, grants, warnings } = await endSharing(folder);
+  const { warnings, ...ended } = await endSharing(folder);
   progress.unshared = folder;
-  progress.endedLinks += links;
-  progress.endedGrants += grants;
+  noteEnded(operation, ended);
   warn(operation, ...warnings);
+}
+
+/** @param {Operation} operation @param {import("./links.js").Ended} ended */
+function noteEnded(operation, ended) {
+  operation.progress.endedLinks += ended.links.length;
+  operation.progress.endedGrants += ended.grants.length;
+  warn(operation, ...endedTexts(ended));
 }
 
 /** The gateway does the work, and repeating a page is harmless. @param {Operation} operation @param {Paged} item */

@@ -26,7 +26,7 @@ export async function deleteBucket(name) {
   const { isComplete } = await runOperation({
     title: `Emptying the trash of ${name}`,
     verb: "deleted for good",
-    items: [{ method: "PurgeTrash", request: { path, position } }],
+    items: [{ method: "PurgeTrash", request: { path, position, withMoved: true } }],
   });
   if (!isComplete) return false;
   try {

@@ -1,14 +1,28 @@
-// A folder's share links and grants name its path, so they would give the files of a later folder with that name. They end when
-// the folder goes, except that an atomic rename takes the grants along.
+// What becomes of links and grants when their files go. The server moves and ends those of feature level 11. Older ones name a
+// path, and would give the files of a later folder with that name, so the page ends them.
 import { call } from "../../lib/api.js";
-import { errorText } from "../../lib/format.js";
+import { count, errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { forgetLinks } from "../../sharing/exposure.js";
 
-/** For the dialog that asks. @param {import("../listing.js").Entry[]} entries */
-export const linksNote = (entries) =>
-  entries.some(({ isFolder }) => isFolder) &&
-  html`<small>If a folder is shared, its links and its subfolders' links stop working for good, and people may lose access.</small>`;
+/** @typedef {{links: {path: string, user: string}[], grants: {path: string, name: string}[], more?: number}} Ended */
+
+const NOTES = {
+  move: "Links and people's access follow a folder. They end for good if it is merged or leaves its bucket, and so do links from before version 0.11.",
+  delete:
+    "If a folder is shared, its links and its subfolders' links stop working for good, and people may lose access.",
+};
+
+/** For the dialog that asks. @param {import("../listing.js").Entry[]} entries @param {keyof typeof NOTES} verb */
+export const linksNote = (entries, verb) =>
+  entries.some(({ isFolder }) => isFolder) && html`<small>${NOTES[verb]}</small>`;
+
+/** @param {Ended} ended */
+export const endedTexts = ({ links, grants, more }) => [
+  ...links.map(({ user, path }) => `The link of ${user} to ${path} has ended.`),
+  ...grants.map(({ name, path }) => `The access of ${name} to ${path} has ended.`),
+  ...(more ? [`So have ${count(more)} more links or shares with people.`] : []),
+];
 
 /** The warnings are about what still works, or may. @param {string} folder */
 export async function endSharing(folder) {
@@ -28,6 +42,6 @@ export async function endSharing(folder) {
     ];
     return { links: ended, grants: endedGrants, warnings };
   } catch (error) {
-    return { links: 0, grants: 0, warnings: [unknown(errorText(error))] };
+    return { links: [], grants: [], warnings: [unknown(errorText(error))] };
   }
 }

@@ -14,6 +14,7 @@
  * @property {{key: string, version: string, size: string}} [witness] A file in a `folder`. It shows later whether that has moved.
  * @property {boolean} [isFinal] The user cannot get back what it deletes or replaces.
  * @property {string} [made] Once it is done: the version that it has made.
+ * @property {dfs.EndedShares} [ended] Once it is done: the links and grants that have ended with it.
  * @property {string[]} [keys] Once a `folder` is done: its files. They are only counted.
  */
 

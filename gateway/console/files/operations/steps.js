@@ -20,13 +20,18 @@ export async function perform(step, before) {
     if (needs.path === from) throw changed();
     throw new ApiError("failed_precondition", `it was kept, because ${needs.path} has changed or is no longer there`);
   }
+  /** @param {{version: string, endedShares?: dfs.EndedShares}} response */
+  const noted = (response) => {
+    step.ended = response.endedShares;
+    return response.version;
+  };
   switch (action) {
     case "rename":
-      return (await call("Rename", { from, to, ifVersion: version, ifToVersion: over })).version;
+      return noted(await call("Rename", { from, to, ifVersion: version, ifToVersion: over, keepLinks: true }));
     case "copy":
       return (await call("Copy", { from: { path: from, version }, to, ifVersion: over })).version;
     case "delete":
-      return (await call("Delete", { file: { path: from }, ifVersion: version })).version;
+      return noted(await call("Delete", { file: { path: from }, ifVersion: version }));
     case "purge":
       return (await call("PurgeDeleted", { path: from, version })).version;
     case "restore": {
@@ -37,7 +42,8 @@ export async function perform(step, before) {
       return version;
     }
     case "folder": {
-      const { files, renamed, position } = await call("RenamePrefix", { from, to });
+      const { files, renamed, position, endedShares } = await call("RenamePrefix", { from, to, keepLinks: true });
+      step.ended = endedShares;
       step.keys = renamed.length ? renamed.map(({ key }) => key) : Array(files).fill("");
       return position;
     }

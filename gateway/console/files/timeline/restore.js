@@ -13,6 +13,7 @@ import { button, notice, userText, whenLoaded } from "../../ui/widgets.js";
 import { runOperation } from "../operations/run.js";
 import { dryRun, examples } from "./dry-run.js";
 import { failureText } from "./failures.js";
+import { FormerNames } from "./former.js";
 import { exactDate } from "./moment.js";
 import { retentionMs } from "./retention.js";
 
@@ -118,6 +119,7 @@ function Question({ restore, counted }) {
   if (!restored && !(newer && rights.delete))
     return [
       effects,
+      path.endsWith("/") && h(FormerNames, { path, view: "history", at }),
       html`<p>There is nothing to restore.</p><div class="row end">${button("Done", closeDialog)}</div>`,
     ];
   const keptMs = retentionMs(bucket);

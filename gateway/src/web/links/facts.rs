@@ -1,13 +1,14 @@
-//! What a link gives, as JSON for the recipient's page. It names nothing above the shared file or folder, and no user.
+//! What a link gives, as JSON for the recipient's page. It names nothing above the shared file or folder, and no
+//! user unless its maker has chosen to be named.
 
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::v1::{FileInfo, UploadAllowance};
+use dfs_client::v1::{FileInfo, UploadAllowance, UploadReaders};
 use dfs_types::limits::KIB;
 use serde::Serialize;
 
 use super::listed::Listed;
 use super::pages::ErrorPage;
-use super::visitor::Visitor;
+use super::visitor::{Caption, Visitor};
 use crate::s3::list::key_of;
 use crate::{dates, thumbnails};
 
@@ -23,6 +24,8 @@ pub enum LinkFacts {
         limited: bool,
         expires_at: Option<String>,
         file: SharedFile,
+        #[serde(flatten)]
+        caption: Caption,
     },
     Folder {
         /// Of the shared folder, whichever `path` in it is listed.
@@ -33,11 +36,20 @@ pub enum LinkFacts {
         folders: Vec<String>,
         files: Vec<SharedFile>,
         next_page: Option<String>,
+        #[serde(flatten)]
+        caption: Caption,
     },
     Upload {
         bytes_left: u64,
         files_left: u64,
         expires_at: Option<String>,
+        /// Who will be able to read the files. Absent: the cluster does not tell.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        readers: Option<&'static str>,
+        #[serde(skip_serializing_if = "std::ops::Not::not")]
+        asks_name: bool,
+        #[serde(flatten)]
+        caption: Caption,
     },
 }
 
@@ -69,14 +81,24 @@ impl LinkFacts {
             limited: visitor.is_limited,
             expires_at: expiry(visitor.expires_unix_ms),
             file: SharedFile::new(visitor, name, info),
+            caption: visitor.caption.clone(),
         }
     }
 
-    pub fn upload(allowance: &UploadAllowance) -> Self {
+    pub fn upload(visitor: &Visitor, allowance: &UploadAllowance) -> Self {
         Self::Upload {
             bytes_left: allowance.bytes_left,
             files_left: allowance.files_left,
             expires_at: expiry(allowance.expires_unix_ms),
+            readers: match allowance.readers() {
+                UploadReaders::Unspecified => None,
+                UploadReaders::ChosenUsers => Some("chosen_users"),
+                UploadReaders::LinkHolders => Some("link_holders"),
+                UploadReaders::AllUsers => Some("all_users"),
+                UploadReaders::Anyone => Some("anyone"),
+            },
+            asks_name: visitor.asks_name,
+            caption: visitor.caption.clone(),
         }
     }
 
@@ -115,6 +137,7 @@ impl LinkFacts {
             folders,
             files,
             next_page: Some(listed.place().to_owned()).filter(|cursor| !cursor.is_empty()),
+            caption: visitor.caption.clone(),
         })
     }
 }

@@ -129,8 +129,8 @@ impl Links {
             return match view {
                 _ if !request.path.is_empty() || request.zip => Err(ErrorPage::nothing()),
                 View::Page => Ok(shell::page()),
-                View::Json => Ok(json(LinkFacts::upload(allowance))),
-                _ => Ok(pages::upload(allowance)),
+                View::Json => Ok(json(LinkFacts::upload(&visitor, allowance))),
+                _ => Ok(pages::upload(&visitor.caption.title, allowance)),
             };
         }
         let key = match visitor.is_folder {

@@ -3,7 +3,7 @@
 use axum::Json;
 use axum::response::{IntoResponse, Response};
 use dfs_client::DfsError;
-use dfs_client::v1::UploadAllowance;
+use dfs_client::v1::{UploadAllowance, UploadReaders};
 use http::header::{CACHE_CONTROL, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use quick_xml::escape::escape;
@@ -33,13 +33,20 @@ pub fn folder(name: &str, zip: &str, lines: &[Line], more: Option<&str>) -> Resp
 }
 
 /// The page of an upload link.
-pub fn upload(allowance: &UploadAllowance) -> Response {
+pub fn upload(title: &str, allowance: &UploadAllowance) -> Response {
     let (files, size) = (allowance.files_left, size_of(allowance.bytes_left));
+    let readers = match allowance.readers() {
+        UploadReaders::Anyone => "Anyone, without logging in,",
+        UploadReaders::AllUsers => "Every user of this server",
+        UploadReaders::LinkHolders => "Anyone who has a share link to the folder",
+        UploadReaders::ChosenUsers | UploadReaders::Unspecified => "Whoever has access to the folder",
+    };
     let body = format!(
         "<p>Files left: {files}. Space left: {size}.</p>\n\
+         <p>{readers} will be able to read what you send.</p>\n\
          <p>Open this link in a browser with JavaScript, or run <code>curl -T FILE LINK/</code></p>"
     );
-    page("Send files", &body)
+    page(if title.is_empty() { "Send files" } else { title }, &body)
 }
 
 /// Why somebody gets nothing. Its texts are fixed, so they tell strangers nothing about the cluster.

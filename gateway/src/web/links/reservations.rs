@@ -64,7 +64,7 @@ mod tests {
     #[test]
     fn the_uploads_of_one_link_share_its_bytes_and_files() {
         let all = Reservations::default();
-        let allowance = UploadAllowance { bytes_left: 10, files_left: 2, expires_unix_ms: 0 };
+        let allowance = UploadAllowance { bytes_left: 10, files_left: 2, ..Default::default() };
         let reserve = |link: u8, bytes| all.reserve([link; 16], bytes, &allowance);
         let first = reserve(1, 7).unwrap();
         assert!(reserve(1, 4).is_none() && reserve(1, u64::MAX).is_none() && reserve(2, 10).is_some());

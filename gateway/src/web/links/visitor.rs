@@ -10,6 +10,7 @@ use dfs_client::v1::{LinkRefusal, OpenLinkRequest, UploadAllowance};
 use dfs_client::{Client, ErrorCode, FileRef};
 use dfs_types::PrincipalId;
 use http::request::Parts;
+use serde::Serialize;
 
 use super::pages::ErrorPage;
 use super::password;
@@ -37,8 +38,20 @@ pub struct Visitor {
     pub expires_unix_ms: u64,
     /// Of an upload link, whose client can read nothing.
     pub upload: Option<UploadAllowance>,
+    pub caption: Caption,
+    /// The page of an upload link asks for the visitor's name.
+    pub asks_name: bool,
     /// For the cookie. Empty unless a password was checked.
     pub unlock_token: Bytes,
+}
+
+/// What the maker of a link has chosen to tell its visitors.
+#[derive(Clone, Debug, Serialize)]
+pub struct Caption {
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub title: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub shared_by: String,
 }
 
 impl Visitor {
@@ -78,6 +91,8 @@ impl Visitor {
             is_limited: answer.limited,
             expires_unix_ms: answer.expires_unix_ms,
             upload: answer.upload,
+            caption: Caption { title: answer.title, shared_by: answer.shared_by },
+            asks_name: answer.asks_name,
             unlock_token: answer.unlock_token,
         })
     }
