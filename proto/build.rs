@@ -23,6 +23,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "restore",
         "restarts",
         "rollback",
+        "shares",
         "metadata",
         "login",
         "oidc",
@@ -63,6 +64,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".dfs.v1.PutInline.edit")
         .boxed(".dfs.v1.CopyFile.edit")
         .boxed(".dfs.v1.RenameFile.edit")
+        // Few commands end shares, and few links have details.
+        .boxed(".dfs.v1.CommandResult.ended_shares")
+        .boxed(".dfs.v1.FileInfo.ended_shares")
+        .boxed(".dfs.v1.PutLink.details")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.
         .client_mod_attribute(".", r#"#[cfg(feature = "grpc")]"#)
@@ -167,6 +172,8 @@ const SHOWN: &[&str] = &[
     "credential_id",
     "link_id",
     "max_uses",
+    "link_policy",
+    "keep_links",
     "chunk_id",
     "level",
     "generation",
@@ -255,6 +262,9 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
                 _ => format!("self.{}", field.name()),
             };
             writeln!(out, "about.add({name:?}, &{value});")?;
+            if name == "actions" && message.name().starts_with("Share") {
+                writeln!(out, "about.add(\"access\", &dfs_types::Actions::known(self.actions));")?;
+            }
         }
         writeln!(out, "let _ = about; }} }}")?;
     }

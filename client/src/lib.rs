@@ -81,7 +81,7 @@ pub use get::{
 };
 pub use options::{
     ApiKeyOptions, BucketOptions, Condition, CopyOptions, FileRef, LinkOptions, ListPage, Listing, Policy,
-    PutOptions, S3KeyOptions,
+    PutOptions, RenameOptions, S3KeyOptions,
 };
 pub use progress::{Progress, ProgressSnapshot};
 pub use put::{

@@ -182,6 +182,8 @@ pub struct LinkOptions {
     pub max_uses: u64,
     /// Makes an upload link for a folder, whose visitors add files up to these limits and read nothing. Feature level 10.
     pub upload: Option<v1::UploadLimits>,
+    /// What people read about it. Feature level 11.
+    pub details: v1::LinkDetails,
 }
 
 /// How to put a file.
@@ -224,6 +226,17 @@ pub struct Condition {
     pub if_version: Option<u64>,
     /// The version of the file that is overwritten. 0: there must be none.
     pub if_to_version: Option<u64>,
+}
+
+/// What a rename does beside moving files. Below feature level 11 none of it counts.
+#[derive(Clone, Copy, Default, Debug)]
+pub struct RenameOptions {
+    /// The share links follow, if they are bound ([`v1::LinkInfo::bound`]). Otherwise these end, and the response names them.
+    pub keep_links: bool,
+    /// The links and grants of the folders above stay, also if nothing is left in them.
+    pub keep_shares: bool,
+    /// Of a file: as in [`Client::rename_as_edit`](crate::Client::rename_as_edit).
+    pub edit: bool,
 }
 
 /// What a copy has of its own, instead of what its source has. `Default`: nothing.

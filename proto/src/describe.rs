@@ -130,6 +130,27 @@ impl Shown for Option<v1::JoinOffer> {
     }
 }
 
+impl Shown for dfs_types::Actions {
+    fn show(&self, name: &str, about: &mut About) {
+        about.detail(name, format_args!("{}", self.name()));
+    }
+}
+
+impl Shown for Option<v1::LinkPolicy> {
+    fn show(&self, _: &str, about: &mut About) {
+        let policy = self.unwrap_or_default();
+        about.detail("makers", format_args!("{}", policy.makers().word()));
+        policy.max_lifetime_ms.show("max_lifetime_ms", about);
+        policy.needs_password.show("needs_password", about);
+    }
+}
+
+impl Shown for Option<String> {
+    fn show(&self, name: &str, about: &mut About) {
+        about.text(name, self.as_deref().unwrap_or_default());
+    }
+}
+
 impl Shown for v1::Role {
     fn show(&self, name: &str, about: &mut About) {
         let word = match self {
@@ -213,6 +234,22 @@ impl v1::DagProfile {
             v1::DagProfile::UnixfsV02015 => "unixfs-v0-2015",
             v1::DagProfile::UnixfsV12025 => "unixfs-v1-2025",
             v1::DagProfile::V1Raw256k174 => "v1-raw-256k-174",
+        }
+    }
+}
+
+impl v1::LinkMakers {
+    /// From the most to the fewest.
+    pub const ALL: [Self; 5] = [Self::Unspecified, Self::Writers, Self::Managers, Self::Owner, Self::Nobody];
+
+    /// The word for people.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Unspecified => "readers",
+            Self::Writers => "writers",
+            Self::Managers => "managers",
+            Self::Owner => "owner",
+            Self::Nobody => "nobody",
         }
     }
 }

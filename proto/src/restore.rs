@@ -7,7 +7,7 @@ impl RestorePoint {
     pub fn concerns(self, head: &FileInfo) -> bool {
         match self.as_of_unix_ms {
             Some(unix_ms) => head.updated_unix_ms > unix_ms,
-            None => head.deleted && head.updated_unix_ms >= self.deleted_since_unix_ms,
+            None => head.deleted && !head.moved && head.updated_unix_ms >= self.deleted_since_unix_ms,
         }
     }
 

@@ -195,7 +195,9 @@ cases! {
     };
     list_public_files: ListPublicFilesRequest, Manage, |t| { path: format!("/{}/", t.bucket) };
     list_links: ListLinksRequest, Self_, |t| { user: "ann".into() };
-    remove_link: RemoveLinkRequest, Self_, |t| { mutation: mutation(), link_id: t.link_id.clone() };
+    remove_link: RemoveLinkRequest, Manage, |t| { mutation: mutation(), link_id: t.link_id.clone() };
+    set_link: SetLinkRequest, Self_, |t| { mutation: mutation(), link_id: t.link_id.clone(), label: Some("x".into()) };
+    set_link_policy: SetLinkPolicyRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     list_folder_links: ListFolderLinksRequest, Delete, |t| { path: format!("/{}/", t.bucket) };
     end_folder_link: EndFolderLinkRequest, Delete, |t| { mutation: mutation(), link_id: t.link_id.clone() };
     use_link: UseLinkRequest, Link, |t| { mutation: mutation() };

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{ChunkId, ChunkKey, DfsError, DfsPath, ErrorCode};
 use futures::Stream;
 
-use crate::options::{Condition, CopyOptions, FileRef, ListPage, Listing};
+use crate::options::{Condition, CopyOptions, FileRef, ListPage, Listing, RenameOptions};
 use crate::{Client, Result};
 
 impl Client {
@@ -209,21 +209,22 @@ impl Client {
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
     /// stay under their key, and where a bucket policy protects them.
     pub async fn rename(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, None).await
+        self.rename_with(from, to, condition, RenameOptions::default()).await
     }
 
     /// The same for a temporary file that has the new content of `to`, which keeps its type, tags and ACL ([`v1::Edit`]). Those of
     /// the temporary file are lost.
     pub async fn rename_as_edit(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, Some(v1::Edit::default())).await
+        self.rename_with(from, to, condition, RenameOptions { edit: true, ..Default::default() }).await
     }
 
-    async fn rename_file(
+    /// The same with options. `ended_shares` of the result names the links and grants that the rename has ended.
+    pub async fn rename_with(
         &self,
         from: &str,
         to: &str,
         condition: Condition,
-        edit: Option<v1::Edit>,
+        options: RenameOptions,
     ) -> Result<v1::FileInfo> {
         let (from, to): (DfsPath, DfsPath) = (from.parse()?, to.parse()?);
         let build = |mutation| v1::RenameRequest {
@@ -232,7 +233,9 @@ impl Client {
             to: to.to_string(),
             if_version: condition.if_version,
             if_to_version: condition.if_to_version,
-            edit: edit.clone(),
+            edit: options.edit.then(v1::Edit::default),
+            keep_links: options.keep_links,
+            keep_shares: options.keep_shares,
         };
         self.change(build).await
     }

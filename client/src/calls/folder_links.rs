@@ -1,5 +1,5 @@
-//! The share links and grants of a folder that is moved or deleted. They name a prefix, so they would give the files of a later
-//! folder with that name.
+//! The share links and grants of a folder that is moved or deleted. Those from below feature level 11 name only a prefix, so
+//! they would give the files of a later folder with that name.
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
@@ -39,7 +39,7 @@ impl Client {
     /// The links of all users to a folder and to the folders below it, and the grants of these, for a caller who may delete the
     /// files there. `folder` is `/bucket/key/`, with a slash at its end.
     pub async fn folder_links(&self, folder: &str) -> Result<FolderLinks> {
-        let mut found = match self.links_of_all_users(folder).await {
+        let mut found = match self.links_of_all_users(folder, false).await {
             Ok(links) => FolderLinks { links, ..Default::default() },
             Err(error) if error.code == ErrorCode::Unimplemented => {
                 let why = "a metadata server is older than release 0.10";
@@ -98,8 +98,17 @@ impl Client {
         result
     }
 
-    async fn links_of_all_users(&self, folder: &str) -> Result<Vec<v1::LinkInfo>> {
-        let mut request = v1::ListFolderLinksRequest { path: folder.to_owned(), ..Default::default() };
+    /// The links of all users to anything in a folder or in `/bucket/`, by path, for a caller who manages the bucket or may delete
+    /// there. Links to files are left out once they have ended.
+    pub async fn links_below(&self, folder: &str) -> Result<Vec<v1::LinkInfo>> {
+        let mut links = self.links_of_all_users(folder, true).await?;
+        links.sort_by(|a, b| (&a.path, &a.user).cmp(&(&b.path, &b.user)));
+        Ok(links)
+    }
+
+    async fn links_of_all_users(&self, folder: &str, with_files: bool) -> Result<Vec<v1::LinkInfo>> {
+        let mut request =
+            v1::ListFolderLinksRequest { path: folder.to_owned(), with_files, ..Default::default() };
         let mut links = Vec::new();
         loop {
             let page = self.ask(request.clone()).await?;

@@ -5,6 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, OsEntropy};
 use zeroize::Zeroizing;
 
+use super::buckets::older_servers;
 use crate::options::LinkOptions;
 use crate::{Client, Result};
 
@@ -23,6 +24,7 @@ impl Client {
     pub async fn create_link(&self, path: &str, options: &LinkOptions) -> Result<NewLink> {
         let secret = LinkSecret::draw(&OsEntropy);
         let id = secret.id();
+        let details = Some(options.details.clone()).filter(|details| *details != v1::LinkDetails::default());
         let info = match options.upload {
             None => {
                 let build = |mutation| v1::CreateLinkRequest {
@@ -32,6 +34,7 @@ impl Client {
                     lifetime_ms: options.lifetime_ms,
                     password: options.password.to_string(),
                     max_uses: options.max_uses,
+                    details: details.clone(),
                 };
                 self.change(build).await?
             }
@@ -47,6 +50,7 @@ impl Client {
                     lifetime_ms: options.lifetime_ms,
                     password: options.password.to_string(),
                     upload,
+                    details: details.clone(),
                 };
                 self.change(build).await?
             }
@@ -56,10 +60,47 @@ impl Client {
 
     /// The links of a user, with how often each was used; an empty name means the caller.
     pub async fn links(&self, user: &str) -> Result<Vec<v1::LinkInfo>> {
-        Ok(self.ask(v1::ListLinksRequest { user: user.to_owned() }).await?.links)
+        Ok(self.ask(v1::ListLinksRequest { user: user.to_owned(), ..Default::default() }).await?.links)
     }
 
-    /// Removes a link. From then on nobody can use it.
+    /// What holds for a link that the caller would make to this file or folder.
+    pub async fn link_terms(&self, path: &str) -> Result<v1::NewLinkTerms> {
+        let request = v1::ListLinksRequest { path: path.to_owned(), ..Default::default() };
+        Ok(self.ask(request).await?.new_links.unwrap_or_default())
+    }
+
+    /// Changes the label of one of the caller's links, or how long it lasts from now on (0: it does not expire). Feature level 11.
+    ///
+    /// # Errors
+    /// `failed_precondition` for a new lifetime of a link that has expired, and those of the link policy for a longer one.
+    pub async fn set_link(
+        &self,
+        link_id: &[u8],
+        label: Option<&str>,
+        lifetime_ms: Option<u64>,
+    ) -> Result<v1::LinkInfo> {
+        let build = |mutation| v1::SetLinkRequest {
+            mutation: Some(mutation),
+            link_id: link_id.to_vec().into(),
+            label: label.map(str::to_owned),
+            lifetime_ms,
+        };
+        self.change(build).await.map_err(|error| unless_older(error, "the cluster cannot change links"))
+    }
+
+    /// Says what new links must be like in a bucket that the caller manages, or with an empty name (admin) in the whole cluster.
+    /// Feature level 11.
+    pub async fn set_link_policy(&self, bucket: &str, policy: v1::LinkPolicy) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetLinkPolicyRequest {
+            mutation: Some(mutation),
+            bucket: bucket.to_owned(),
+            link_policy: Some(policy),
+        };
+        self.change(build).await.map_err(|error| unless_older(error, "the cluster has no link policies"))
+    }
+
+    /// Removes one of the caller's links, or from feature level 11 on any link in a bucket that the caller manages. From then on
+    /// nobody can use it.
     pub async fn remove_link(&self, link_id: &[u8]) -> Result<v1::CommitPosition> {
         let build =
             |mutation| v1::RemoveLinkRequest { mutation: Some(mutation), link_id: link_id.to_vec().into() };
@@ -74,4 +115,8 @@ impl Client {
     pub async fn use_link(&self, later_part: bool) -> Result<v1::CommitPosition> {
         self.change(|mutation| v1::UseLinkRequest { mutation: Some(mutation), later_part }).await
     }
+}
+
+fn unless_older(error: DfsError, what: &str) -> DfsError {
+    if error.code == ErrorCode::Unimplemented { older_servers(what) } else { error }
 }

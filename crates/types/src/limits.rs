@@ -320,6 +320,8 @@ pub const TRASH_PERIOD_MS: u64 = 2 * GRANT_LIFETIME_MS;
 pub const EPOCH_FLOOR_LAG_MS: u64 = 24 * 3600 * 1000;
 pub const UPLOAD_EXPIRY_MS: u64 = 24 * 3600 * 1000;
 pub const DEFAULT_KEEP_MS: u64 = 24 * 3600 * 1000;
+/// The same for a home bucket, and for one that is made in the console.
+pub const HOME_KEEP_MS: u64 = 30 * DEFAULT_KEEP_MS;
 /// Longest a call without a deadline of its own may take.
 pub const DEFAULT_DEADLINE_MS: u64 = 10_000;
 /// Longest that a server works on one call, if its caller is known and wants to wait for so long.
@@ -451,6 +453,8 @@ const _: () = assert!(MAX_CHANGES_OF_STRANGERS >= MAX_DELETED_KEYS as u64);
 // Share links.
 /// Links of one user, ended ones included.
 pub const MAX_LINKS: usize = 1000;
+/// Bound links of all users in one bucket. One command moves or ends them.
+pub const MAX_BUCKET_LINKS: usize = 10_000;
 /// Links whose uses one tick counts.
 pub const MAX_LINK_NOTES: usize = 256;
 /// Requests of people with links that one gateway serves at once. They take no places of its users.

@@ -6,6 +6,7 @@ mod folder_grants;
 mod identities;
 mod published;
 mod shared_bytes;
+mod shares;
 mod stripes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -73,6 +74,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     let counters = query::counters(kv).map_err(|error| error.to_string())?;
     identities(kv, &counters)?;
     folder_grants::check(kv)?;
+    shares::check(kv)?;
     shared_bytes::check(kv)?;
     names(kv, &counters)?;
     published::published(kv)?;

@@ -18,6 +18,7 @@ async fn a_search_goes_on_from_a_cursor_of_its_own_prefix() {
         admin.put_inline(put).await.unwrap();
     }
     let request = |prefix: &str, cursor: &str| v1::FindNamesRequest {
+        loose: false,
         bucket: "data".into(),
         prefix: prefix.into(),
         text: "TAX".into(),

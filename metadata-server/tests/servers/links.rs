@@ -100,7 +100,7 @@ async fn a_link_opens_one_folder_until_it_is_taken_back() {
 
     visitor.use_link(v1::UseLinkRequest { mutation: mutation(), later_part: true }).await.unwrap();
     // The next tick counts it, because it is the first use.
-    let list = v1::ListLinksRequest { user: "ann".into() };
+    let list = v1::ListLinksRequest { user: "ann".into(), ..Default::default() };
     let used = eventually("a use", || {
         let (mut admin, list) = (server.admin(), list.clone());
         async move {
@@ -268,14 +268,96 @@ async fn an_upload_link_takes_files_and_shows_none() {
     assert_ne!(theirs.file_id, own.file_id);
 
     put(&mut visitor, "/photos/sub/b").await;
-    assert_eq!(stat(&mut ann, "/photos/sub/b (2)").await, Ok(()));
-    let left = v1::UploadAllowance { bytes_left: 8, files_left: 1, expires_unix_ms: 0 };
+    let sent = v1::StatRequest { file: by_path("/photos/sub/b (2)"), ..Default::default() };
+    assert!(ann.stat(sent).await.unwrap().into_inner().by_link);
+    let filter = Some(v1::AuditFilter { operation: "PutInline".into(), ..Default::default() });
+    let puts =
+        server.admin().read_audit(v1::ReadAuditRequest { filter, ..Default::default() }).await.unwrap();
+    let by_link: Vec<_> = puts.into_inner().entries.iter().map(|entry| entry.by_link).collect();
+    assert_eq!(by_link, [false, false, false, true]);
+    let left = v1::UploadAllowance {
+        bytes_left: 8,
+        files_left: 1,
+        expires_unix_ms: 0,
+        readers: v1::UploadReaders::ChosenUsers.into(),
+    };
     assert_eq!(open(&server, &secret, "").await.upload, Some(left));
     put(&mut visitor, "/photos/sub/c").await;
     assert_eq!(open(&server, &secret, "").await.refusal(), LinkRefusal::UsedUp);
     let listed = ann.list_links(v1::ListLinksRequest::default()).await.unwrap().into_inner().links.remove(0);
     let uploads = v1::LinkUploads { max_bytes: 10, max_files: 2, bytes: 4, files: 2 };
     assert_eq!((listed.upload, listed.ended), (Some(uploads), true));
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_follows_its_folder_under_the_same_url_and_ends_with_it() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let details = v1::LinkDetails {
+        label: "for Eve".into(),
+        title: "Plans".into(),
+        shows_maker: true,
+        asks_name: false,
+    };
+    let (secret, _) =
+        share(&mut ann, v1::CreateLinkRequest { details: Some(details), ..of("/photos/sub/") }).await;
+    let (from, to) = ("/photos/sub".into(), "/photos/new".into());
+    let rename =
+        v1::RenamePrefixRequest { mutation: mutation(), from, to, keep_links: true, ..Default::default() };
+    assert_eq!(ann.rename_prefix(rename).await.unwrap().into_inner().ended_shares, None);
+    let opened = open(&server, &secret, "").await;
+    assert_eq!([opened.key, opened.title, opened.shared_by], ["new/", "Plans", "ann"]);
+    let trash = v1::ListRequest { include_deleted: true, only_deleted: true, ..names("new/deep/") };
+    let former = ann.list(trash).await.unwrap().into_inner().former_folders.remove(0);
+    assert_eq!([former.path, former.user], ["/photos/sub/deep/", "ann"]);
+
+    share(&mut ann, of("/photos/new/b")).await;
+    let (from, to) = ("/photos/new/b".into(), "/photos/b".into());
+    let rename = v1::RenameRequest { mutation: mutation(), from, to, ..Default::default() };
+    let ended = ann.rename(rename).await.unwrap().into_inner().ended_shares.unwrap();
+    assert_eq!(ended.links[0].path, "/photos/new/b");
+    let last =
+        v1::DeleteRequest { mutation: mutation(), file: by_path("/photos/new/deep/c"), ..Default::default() };
+    assert_eq!(
+        ann.delete(last).await.unwrap().into_inner().ended_shares.unwrap().links[0].path,
+        "/photos/new/"
+    );
+    assert_eq!(open(&server, &secret, "").await.refusal(), LinkRefusal::Unknown);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_link_policy_is_shown_recorded_and_holds_for_a_new_expiry() {
+    let server = TestServer::start().await;
+    let mut ann = ann(&server).await;
+    let link_policy = Some(v1::LinkPolicy { max_lifetime_ms: 3_600_000, ..Default::default() });
+    let set = v1::SetLinkPolicyRequest { mutation: mutation(), bucket: "photos".into(), link_policy };
+    ann.set_link_policy(set).await.unwrap();
+    let bucket = ann.get_bucket(v1::GetBucketRequest { name: "photos".into() }).await.unwrap().into_inner();
+    let terms = v1::ListLinksRequest { path: "/photos/a".into(), ..Default::default() };
+    let terms = ann.list_links(terms).await.unwrap().into_inner().new_links.unwrap();
+    assert_eq!([bucket.link_policy, terms.policy], [link_policy; 2]);
+
+    let (_, link) = share(&mut ann, v1::CreateLinkRequest { lifetime_ms: 60_000, ..of("/photos/a") }).await;
+    let change = |lifetime_ms| v1::SetLinkRequest {
+        mutation: mutation(),
+        link_id: link.link_id.clone(),
+        label: Some("x".into()),
+        lifetime_ms: Some(lifetime_ms),
+    };
+    assert_eq!(code(ann.set_link(change(0)).await), ErrorCode::InvalidArgument);
+    let longer = ann.set_link(change(3_600_000)).await.unwrap().into_inner();
+    assert!(longer.expires_unix_ms > link.expires_unix_ms && longer.details.unwrap().label == "x");
+
+    let (path, with) = ("/photos/sub/".into(), "authenticated".into());
+    ann.share_folder(v1::ShareFolderRequest { mutation: mutation(), path, with, actions: 79 }).await.unwrap();
+    let changes = server.admin().read_audit(v1::ReadAuditRequest::default()).await.unwrap().into_inner();
+    let details: Vec<_> =
+        changes.entries.into_iter().filter_map(|entry| Some(entry.record?.asked?.details)).collect();
+    for expected in ["makers=readers max_lifetime_ms=3600000", "actions=79 access=edit"] {
+        assert!(details.iter().any(|said| said.ends_with(expected)), "{expected} in {details:?}");
+    }
     server.stop().await;
 }
 

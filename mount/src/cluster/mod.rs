@@ -9,7 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use dfs_client::{
     ChunkCache, Client, Condition, CopyOptions, DfsError, DfsPath, ErrorCode, FileId, FileRef, Listing,
-    Memory, PutOptions, RenamedPrefix, v1,
+    Memory, PutOptions, RenameOptions, RenamedPrefix, v1,
 };
 
 use self::content::ClusterContent;
@@ -112,8 +112,13 @@ impl Store for Cluster {
                 Ok(Committed { file_id: set.file_id.to_vec(), version: set.version, ..at(set.position) })
             }
             Mutation::Delete { key, if_version } => {
-                let condition = Condition { if_version: Some(if_version), ..Condition::default() };
-                Ok(at(client.delete(self.path(key), condition, false).await?.position))
+                // A directory outlasts its last file, and its shares end with `rmdir`.
+                let request = v1::DeleteRequest {
+                    if_version: Some(if_version),
+                    keep_shares: true,
+                    ..Default::default()
+                };
+                Ok(at(client.delete_as(self.path(key), request).await?.position))
             }
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
@@ -122,16 +127,18 @@ impl Store for Cluster {
                 let condition =
                     Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
                 let (from, to) = (self.path(from), self.path(to));
+                let options = RenameOptions { keep_shares: true, edit: is_edit, ..Default::default() };
+                let info = client.rename_with(&from, &to, condition, options).await?;
                 if !is_edit {
-                    return client.rename(&from, &to, condition).await.map(committed_as);
+                    return Ok(committed_as(info));
                 }
-                let info = client.rename_as_edit(&from, &to, condition).await?;
                 let labels =
                     Some(object_of(info.clone()).labels).filter(|labels| !labels.metadata.is_empty());
                 Ok(Committed { labels, ..committed_as(info) })
             }
             Mutation::RenameFolder { from, to } => {
-                match client.rename_prefix(&self.path(from), &self.path(to)).await? {
+                let options = RenameOptions { keep_shares: true, ..Default::default() };
+                match client.rename_prefix_with(&self.path(from), &self.path(to), options).await? {
                     RenamedPrefix::Moved(moved) => Ok(at(moved.position)),
                     RenamedPrefix::NotAtomic(reason) => Err(DfsError::new(ErrorCode::Unimplemented, reason)),
                 }

@@ -6,6 +6,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 
+use super::lookup::is_behind_horizon;
 use super::{AccessRequest, Authorized, S3Action, ScopeRequest, Target, Viewer, authorize, denied};
 use crate::kv::KvRead;
 use crate::query::{FileFacts, FileView, file_view, system};
@@ -82,6 +83,9 @@ pub fn find_begun(
     require(AccessRequest::Scope(ScopeRequest::Version(file_id, claims.version)))?;
     if !claims.was_current {
         require(AccessRequest::Target(target, S3Action::GetObjectVersion))?;
+        if is_behind_horizon(kv, &viewer, target, &found, S3Action::GetObject)? {
+            return Err(gone(claims));
+        }
     }
     Ok(proof.of(found))
 }

@@ -5,6 +5,7 @@
 
 use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
 
+use super::horizon::limiting_grants;
 use super::lookup::{Listing, listing};
 use super::policies::DELIMITER;
 use super::{AccessRequest, Authorized, S3Action, Target, Viewer, authorize, denied, folders};
@@ -44,7 +45,14 @@ pub fn change_feed(
     let listed = listing(kv, &viewer, bucket, prefix, S3Action::ListBucket)?;
     require_level(kv, RELEASE_0_9)?;
     let sees_history = may_see_history(kv, &viewer, &listed)?;
-    let visible_after = if sees_history { 0 } else { rights_since(kv, &viewer, &listed)? };
+    let target = Target::file(&listed.bucket, &listed.prefix);
+    let grants = limiting_grants(kv, &viewer, target, S3Action::ListBucketVersions)?;
+    // A bound grant shows the past of its present name, and no events about old versions, which can be from before it.
+    let (sees_history, visible_after) = match grants.iter().map(|grant| grant.position).min() {
+        _ if !sees_history => (false, rights_since(kv, &viewer, &listed)?),
+        Some(position) => (false, position),
+        None => (true, 0),
+    };
     Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after, sees_history }))
 }
 

@@ -23,7 +23,9 @@ pub(super) fn covering(
         for (slash, _) in key.match_indices('/') {
             let folder = (bucket, subject, Tail(key[..=slash].to_owned()));
             match rows::first::<FolderGrants>(kv, &folder)? {
-                Some((first, row)) if first == folder => found.push(row),
+                Some((first, row)) if first == folder && (row.since == 0 || viewer.has_bound_grants) => {
+                    found.push(row)
+                }
                 Some(_) => {}
                 None => break,
             }
@@ -82,7 +84,7 @@ pub(super) fn outside(
 
 /// Whether the caller may set a grant of this folder to these actions. `ask` is [`authorize`](super::authorize) for the caller.
 ///
-/// Managers may. A folder has no id, so clients end its grants when they move it file by file or delete it, and a caller who may
+/// Managers may. The grants of a folder end when it is moved file by file or deleted, so a caller who may
 /// delete the folder may end them too. That takes the right to delete in the folder above. Otherwise holders could lock each other
 /// out, and would lose their own grant after the first file of a move.
 pub(crate) fn may_set(

@@ -17,14 +17,12 @@ use dfs_types::{BucketId, CredentialId, DfsError, FileId, PrincipalId};
 use crate::authz::{Action, Actions, EVERYONE, S3Action};
 use crate::kv::KvRead;
 use crate::rights::Operation;
+use crate::rows;
 use crate::rows::buckets::Buckets;
-use crate::rows::files::Files;
-use crate::rows::heads::Heads;
 use crate::rows::links::Links;
 use crate::rows::meta::{Clock, Field};
 use crate::rows::published::{Publications, ToPublish};
-use crate::rows::{self, Tail};
-use crate::rules::links::{is_over, is_revoked};
+use crate::rules::links::{has_lapsed, is_over, is_revoked};
 use crate::rules::{published, publishing};
 
 /// These credentials follow from a position, behind a prefix that no UUIDv7 reaches for thousands of years. Only tickets name
@@ -63,6 +61,8 @@ pub(crate) struct Given {
     what: What,
     /// Of a link to a file that has lost its name. It covers nothing, except in `begun_read.rs`.
     pub(super) lapsed: bool,
+    /// Of a bound link: the position at which it got its key (`horizon.rs`).
+    pub(super) since: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,23 +117,14 @@ impl Given {
         let bucket_id = BucketId::from_slice(&row.bucket_id)?;
         let Some(bucket) = rows::get::<Buckets>(kv, &bucket_id)? else { return Ok(None) };
         let is_folder = row.file_id.is_empty();
-        let mut lapsed = false;
-        if !is_folder {
-            // Another file may have taken the name, and nobody has shared that one. A file that is put after the shared one was
-            // deleted has the same id, because it continues the history. `since` tells them apart.
-            // And if the shared version is deleted, an older one becomes current, which nobody has shared either.
-            let head = rows::get::<Heads>(kv, &(bucket_id, Tail(row.key.clone())))?;
-            let file = rows::get::<Files>(kv, &FileId::from_slice(&row.file_id)?)?;
-            let is_same = head.is_some_and(|head| head.file_id == row.file_id && head.version >= row.version)
-                && file.is_some_and(|file| file.since <= row.position);
-            lapsed = !is_same;
-        }
+        let lapsed = !is_folder && has_lapsed(kv, bucket_id, &row)?;
+        let since = if row.bound { row.position } else { 0 };
         let what = match (row.upload, is_folder) {
             (Some(_), _) => What::Uploads,
             (None, true) => What::Folder,
             (None, false) => What::File,
         };
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed }))
+        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed, since }))
     }
 
     fn by_publication(kv: &dyn KvRead, publication: u64) -> Result<Option<Self>, DfsError> {
@@ -149,7 +140,14 @@ impl Given {
             true => What::PublishedNames,
             false => What::Published(FileId::from_slice(&row.file_id)?, row.version),
         };
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed: false }))
+        Ok(Some(Self {
+            bucket_id: row.bucket_id,
+            bucket: bucket.name,
+            key: row.key,
+            what,
+            lapsed: false,
+            since: 0,
+        }))
     }
 
     fn to_publish(kv: &dyn KvRead, owner: PrincipalId, version: u64) -> Result<Option<Self>, DfsError> {
@@ -165,6 +163,7 @@ impl Given {
             key: waiting.key,
             what,
             lapsed: false,
+            since: 0,
         }))
     }
 

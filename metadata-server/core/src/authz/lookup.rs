@@ -7,8 +7,8 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, UploadId};
 
 use super::{
-    AccessRequest, Action, Authorized, BucketChange, Decision, S3Action, ScopeRequest, Target, Viewer,
-    authorize, denied, folders, require, scope,
+    AccessRequest, Action, Authorized, BucketChange, Decision, Horizon, S3Action, ScopeRequest, Target,
+    Viewer, authorize, denied, folders, require, scope,
 };
 use crate::kv::KvRead;
 use crate::query::system::{bucket_by_id, bucket_by_name, head, upload};
@@ -144,6 +144,8 @@ pub struct Listing {
     pub bucket: v1::BucketRow,
     pub bucket_id: BucketId,
     pub prefix: String,
+    /// For deleted files and older versions, if the list was asked for with them.
+    pub(crate) horizon: Horizon,
 }
 
 /// The names that the viewer wants to list. A ticket for one file is not enough.
@@ -154,9 +156,14 @@ pub fn listing(
     prefix: &str,
     called: impl Into<S3Action>,
 ) -> Result<Authorized<Listing>, DfsError> {
-    let found = find_key(kv, viewer, name, prefix, called.into(), false)?;
+    let called = called.into();
+    let found = find_key(kv, viewer, name, prefix, called, false)?;
+    let horizon = match called {
+        S3Action::ListBucketVersions => Horizon::of(kv, viewer, Target::file(&found, prefix), called)?,
+        _ => Horizon::default(),
+    };
     let bucket_id = BucketId::from_slice(&found.bucket_id)?;
-    Ok(found.of(Listing { bucket: (*found).clone(), bucket_id, prefix: prefix.to_owned() }))
+    Ok(found.of(Listing { bucket: (*found).clone(), bucket_id, prefix: prefix.to_owned(), horizon }))
 }
 
 fn find_key(
@@ -304,11 +311,34 @@ fn authorize_file(
     if decision.is_allowed() && found.as_ref().is_ok_and(|file| !file.current) {
         decision = ask(AccessRequest::Target(with_version, S3Action::GetObjectVersion))?;
     }
+    if decision.is_allowed()
+        && let Ok(file) = &found
+        && is_behind_horizon(kv, viewer, with_version, file, called)?
+    {
+        return Err(missing());
+    }
     match found {
         Ok(file) => Ok(decision.or_hidden(hidden)?.of(file)),
         Err(error) if decision.is_allowed() || may_list(kv, viewer, target)? => Err(error),
         Err(error) => decision.or_hidden(hidden).and(Err(error)),
     }
+}
+
+/// Whether this is an older version, or a deleted file, from before what a bound share shows.
+pub(super) fn is_behind_horizon(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    target: Target<'_>,
+    file: &FileView,
+    called: S3Action,
+) -> Result<bool, DfsError> {
+    let horizon = |called| Horizon::of(kv, viewer, target, called)?.for_file(kv, file.file_id);
+    Ok(match &file.row {
+        Some(_) if file.current => false,
+        Some(row) => !horizon(S3Action::GetObjectVersion)?.shows_version(file.version, row),
+        None if matches!(called, S3Action::DeleteObject | S3Action::DeleteObjectVersion) => false,
+        None => !horizon(S3Action::ListBucketVersions)?.shows(file.version),
+    })
 }
 
 /// Whether the principal may list the names that begin with this key, whatever the ticket or link was given for.

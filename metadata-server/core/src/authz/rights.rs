@@ -169,6 +169,8 @@ operations! {
     CreateUploadLink: Account,
     ListLinks: Account,
     RemoveLink: Account,
+    SetLink: Account,
+    SetLinkPolicy: Write,
     ListFolderLinks: Write,
     EndFolderLink: Write,
     UseLink: Read,

@@ -4,9 +4,9 @@ use dfs_proto::v1;
 use dfs_types::DfsError;
 
 use super::rights::Operation;
-use super::{AccessRequest, Action, S3Action, Target, Viewer, authorize};
+use super::{AccessRequest, Action, S3Action, Target, Viewer, authorize, link_makers};
 use crate::kv::KvRead;
-use crate::query::publishing_refusal;
+use crate::query::{link_policy, publishing_refusal};
 use crate::rules::features::{self, RELEASE_0_6, RELEASE_0_10};
 
 /// The viewer's rights below a prefix.
@@ -23,6 +23,8 @@ pub fn rights_in(
     let here = |called| AccessRequest::Target(Target::file(bucket, prefix), called);
     let level = features::level(kv)?;
     let manage = may(Operation::SetBucket, AccessRequest::Bucket(bucket, Action::Manage))?;
+    let makers = link_policy(kv, Some(bucket))?.makers();
+    let ask = |request: AccessRequest<'_>| authorize(kv, viewer, request);
     Ok(v1::Rights {
         read: may(Operation::OpenRead, here(S3Action::GetObject))?,
         write: may(Operation::PutInline, here(S3Action::PutObject))?,
@@ -31,7 +33,8 @@ pub fn rights_in(
         // Offered with a list of deleted files, and `PurgeDeleted` needs this level.
         purge: level >= RELEASE_0_10 && may(Operation::Delete, here(S3Action::DeleteObjectVersion))?,
         share: manage && (prefix.is_empty() || level >= RELEASE_0_10),
-        link: may(Operation::CreateLink, here(S3Action::GetObject))?,
+        link: may(Operation::CreateLink, here(S3Action::GetObject))?
+            && link_makers::includes(makers, ask, viewer.acts_as(&bucket.owner), bucket, prefix)?,
         publish: level >= RELEASE_0_6
             && may(Operation::Publish, here(S3Action::PutObjectAcl))?
             && publishing_refusal(kv, viewer, bucket)?.is_none(),

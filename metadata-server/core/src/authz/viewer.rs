@@ -12,10 +12,10 @@ use super::given::Given;
 use super::tags::TagReader;
 use super::{ALL_USERS, EVERYONE, STRANGER_NAME, TicketScope};
 use crate::kv::KvRead;
-use crate::rows;
 use crate::rows::credentials::Credentials;
 use crate::rows::meta::{Clock, ClusterMeta, Field};
 use crate::rows::principals::Principals;
+use crate::rows::{self, RowError};
 use crate::rules::features::RELEASE_0_5;
 use crate::rules::identities;
 
@@ -33,6 +33,8 @@ pub struct Viewer {
     pub(super) tags: TagReader,
     /// The credential is a share link, or what was published.
     pub(super) given: Option<Given>,
+    /// False only to find out what the caller may do without them.
+    pub(super) has_bound_grants: bool,
 }
 
 impl Viewer {
@@ -111,6 +113,7 @@ impl Viewer {
             facts: v1::RequestFacts::default(),
             tags: TagReader::default(),
             given: None,
+            has_bound_grants: true,
         }
     }
 
@@ -122,7 +125,12 @@ impl Viewer {
 
     /// A user for whom the cluster does something that was ordered earlier. None: the user is removed or disabled.
     pub(super) fn without_credential(kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, DfsError> {
-        let principal = rows::get::<Principals>(kv, &id)?.filter(|row| !row.removed && !row.disabled);
+        Ok(Self::of_principal(kv, id)?.filter(|viewer| !viewer.principal.disabled))
+    }
+
+    /// What a user could do with any credential, and if enabled. None: the user is removed.
+    pub(super) fn of_principal(kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, RowError> {
+        let principal = rows::get::<Principals>(kv, &id)?.filter(|row| !row.removed);
         Ok(principal.map(|principal| Self::new(principal, id, CredentialId::default())))
     }
 
@@ -178,6 +186,10 @@ impl Viewer {
     /// The same caller, whatever the ticket was given for.
     pub(super) fn unscoped(&self) -> Self {
         Self { scope: None, ..self.clone() }
+    }
+
+    pub(super) fn without_bound_grants(&self) -> Self {
+        Self { has_bound_grants: false, ..self.clone() }
     }
 
     /// The same caller in a read that has begun, for which a lapsed link is still good.

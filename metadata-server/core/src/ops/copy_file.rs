@@ -65,6 +65,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
         protected: false,
         policy,
         own_policy: false,
+        by_link: false,
         sealed_etag: features::since_0_4(ctx, &c.sealed_etag)?,
         access_list,
         lock: locks::wanted(ctx, file, c.lock)?,
@@ -99,7 +100,7 @@ fn may_read(
     file: &v1::FileRow,
     version: u64,
 ) -> Result<bool, Fault> {
-    let row = match home.has_access_row {
+    let row = match home.has_access_row || home.has_bound_shares {
         true => ctx.get::<Versions>(&(file_id, Newest(version)))?,
         false => None,
     };
@@ -108,7 +109,10 @@ fn may_read(
         return Ok(false);
     }
     if ctx.authorize(AccessRequest::Target(wanted, S3Action::GetObjectVersion))?.is_allowed() {
-        return Ok(true);
+        let horizon = ctx.horizon(wanted, S3Action::GetObjectVersion)?.for_file(ctx.kv(), file_id)?;
+        if row.as_ref().is_none_or(|row| horizon.shows_version(version, row)) {
+            return Ok(true);
+        }
     }
     let head = versions::head(ctx, BucketId::from_slice(&home.bucket_id)?, &file.key)?;
     Ok(head.is_some_and(|head| {

@@ -7,7 +7,8 @@ use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use dfs_types::{CredentialId, DfsError, ErrorCode, Incarnation, PrincipalId};
 
 use crate::authz::{
-    self, AccessRequest, Action, Decision, EVERYONE, S3Action, Target, Viewer, authorize, forbidden_by_policy,
+    self, AccessRequest, Action, Decision, EVERYONE, Horizon, S3Action, Target, Viewer, authorize,
+    forbidden_by_policy,
 };
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::query::{self, ChunkView};
@@ -66,6 +67,8 @@ pub(crate) fn refuse<T>(code: ErrorCode, message: impl Into<String>) -> Result<T
 /// written often are kept decoded until it ends.
 pub(crate) struct Ctx<'a> {
     tx: Overlay<'a>,
+    /// The state without the command.
+    pub before: &'a dyn KvRead,
     pub position: u64,
     pub unix_ms: u64,
     pub caller: PrincipalId,
@@ -82,6 +85,8 @@ pub(crate) struct Ctx<'a> {
     pub usage: Accounts,
     /// What `settle` has changed in the list of deficits. Only a dry run reads it (`rules/recheck.rs`).
     pub deficit_changes: Vec<DeficitChange>,
+    /// Only for `rules/ended_shares.rs`.
+    pub ended_shares: v1::EndedShares,
     /// How many rows this command has put into the dropping queue. They are part of the rows' keys.
     pub dropped: u32,
     /// For background work: the key of the row that says what this command is doing now. If an inconsistent row
@@ -119,9 +124,11 @@ impl<'a> Ctx<'a> {
             eligible_domains: None,
             usage: Accounts::default(),
             deficit_changes: Vec::new(),
+            ended_shares: v1::EndedShares::default(),
             dropped: 0,
             work: Vec::new(),
             tx: Overlay::new(base),
+            before: base,
         })
     }
 
@@ -143,6 +150,12 @@ impl<'a> Ctx<'a> {
             Some(viewer) => authorize(&self.tx, viewer, request),
             None => Ok(Decision::Hidden),
         }
+    }
+
+    /// How far back the caller sees, if it may do this with older versions.
+    pub fn horizon(&self, target: Target<'_>, called: S3Action) -> Result<Horizon, RowError> {
+        let viewer = self.viewer.as_ref();
+        viewer.map_or(Ok(Horizon::default()), |viewer| Horizon::of(&self.tx, viewer, target, called))
     }
 
     /// Refused if the policy of the bucket forbids this, whatever else allows it.

@@ -20,7 +20,9 @@ use crate::rows::parts::Multiparts;
 use crate::rows::published::PublicationsByKey;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check};
-use crate::rules::{access_lists, buckets, features, lower, permissions, usage, versions};
+use crate::rules::{
+    access_lists, bound_links, buckets, features, folder_moves, lower, permissions, usage, versions,
+};
 
 pub(super) fn check(c: &v1::DropBucket) -> Check {
     forms::bucket_name(&c.name)
@@ -63,6 +65,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
         versions::queue(ctx, v1::DroppingRow { kind, id: id.to_vec().into(), ..Default::default() });
     }
     permissions::drop_bucket(ctx, id)?;
+    bound_links::drop_bucket(ctx, id)?;
+    folder_moves::drop_bucket(ctx, id)?;
     access_lists::drop_bucket(ctx, id, &bucket)?;
     lower(&mut ctx.count().buckets, 1);
     if ctx.feature_level()? >= features::RELEASE_0_3 {

@@ -12,7 +12,8 @@ use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
-    features, feed, housekeeping, inconsistencies, opened_versions, requests, usage, wrapped_keys,
+    ended_shares, features, feed, housekeeping, inconsistencies, opened_versions, requests, shares, usage,
+    wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -183,9 +184,10 @@ fn attempt(
     wrapped_keys::permit(tx, kind)?;
     opened_versions::permit(tx, kind)?;
     let applied = super::apply_kind(&mut ctx, kind).and_then(|result| {
+        shares::settle(&mut ctx, kind)?;
         usage::settle(&mut ctx)?;
         feed::record(&mut ctx, tx, kind, &result)?;
-        Ok(result)
+        Ok(v1::CommandResult { ended_shares: ended_shares::take(&mut ctx), ..result })
     });
     let (mut writes, mut result) = match applied {
         Ok(result) => (ctx.finish(), result),

@@ -23,7 +23,7 @@ fn grant(bucket: &[u8], prefix: &str, subject: PrincipalId, actions: Actions) ->
 
 fn rename_folder(bucket: &[u8], from: &str, to: &str) -> Kind {
     let (bucket_id, from, to) = (bucket.to_vec().into(), from.into(), to.into());
-    Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, replace_empty: false })
+    Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, ..Default::default() })
 }
 
 /// Ann has `a`, `team/x`, `team/sub/y` and `teams/z`. Bob holds a grant of `team/`.

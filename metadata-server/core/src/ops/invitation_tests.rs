@@ -9,7 +9,7 @@ use super::session_tests::password;
 use crate::authz::{AccessRequest, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
-use crate::rules::features::{RELEASE_0_9, RELEASE_0_10};
+use crate::rules::features::{RELEASE_0_9, RELEASE_0_10, RELEASE_0_11};
 use crate::testing::*;
 
 const LIFETIME_MS: u64 = 1000;
@@ -139,4 +139,13 @@ fn administrators_invite_other_local_users_from_level_10_on() {
     let mut older = World::at_level(RELEASE_0_9);
     let ann = older.user("ann");
     assert_eq!(invite(&mut older, invitation(ann)), Err(ErrorCode::FailedPrecondition));
+}
+
+#[test]
+fn from_level_11_on_only_its_owner_makes_links_in_a_home_bucket() {
+    for (level, makers) in [(RELEASE_0_10, None), (RELEASE_0_11, Some(v1::LinkMakers::Owner))] {
+        let mut world = World::at_level(level);
+        invite(&mut world, with_new_user(PrincipalId([7; 16]), "ann", "ann")).unwrap();
+        assert_eq!(world.bucket("ann").link_policy.map(|policy| policy.makers()), makers);
+    }
 }

@@ -99,6 +99,8 @@ mod set_cors;
 mod set_file_access;
 mod set_folder_grant;
 mod set_lifecycle;
+mod set_link;
+mod set_link_policy;
 mod set_lock;
 mod set_maintenance;
 mod set_membership;
@@ -150,6 +152,8 @@ mod invitation_tests;
 #[cfg(test)]
 mod lifecycle_tests;
 #[cfg(test)]
+mod link_control_tests;
+#[cfg(test)]
 mod link_tests;
 #[cfg(test)]
 mod lock_tests;
@@ -167,6 +171,14 @@ mod quota_tests;
 mod rename_prefix_tests;
 #[cfg(test)]
 mod session_tests;
+#[cfg(test)]
+mod share_history_tests;
+#[cfg(test)]
+mod share_model;
+#[cfg(test)]
+mod share_testing;
+#[cfg(test)]
+mod share_tests;
 #[cfg(test)]
 mod shared_bytes_tests;
 #[cfg(test)]
@@ -348,6 +360,8 @@ operations! {
     SetMaintenance => set_maintenance: never,
   }
   level 11 {
+    SetLink => set_link: never,
+    SetLinkPolicy => set_link_policy: never,
     RaiseCopies => raise_copies: never,
     SetAttributes => set_attributes: if_longer_root,
   }

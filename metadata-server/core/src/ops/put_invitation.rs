@@ -5,13 +5,14 @@
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
 use dfs_types::limits::{MAX_CREDENTIALS, MAX_INVITATION_MS};
-use dfs_types::{CredentialId, ErrorCode};
+use dfs_types::{BucketId, CredentialId, ErrorCode};
 
 use super::ctx::{Ctx, OpResult, refuse};
 use super::{put_bucket, put_principal};
 use crate::rights::Operation;
+use crate::rows::buckets::Buckets;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{credentials, principals};
+use crate::rules::{credentials, principals, shares};
 
 pub(super) fn check(c: &v1::PutInvitation) -> Check {
     forms::id(&c.credential_id, "credential id")?;
@@ -82,8 +83,14 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInvitation) -> OpResult {
     };
     credentials::extend(&mut row, &ctx.clock, c.lifetime_ms);
     credentials::put(ctx, principal, id, &row);
-    match &c.home_bucket {
-        Some(bucket) => put_bucket::create(ctx, bucket, principal),
-        None => Ok(v1::CommandResult::default()),
+    let Some(home) = &c.home_bucket else { return Ok(v1::CommandResult::default()) };
+    let created = put_bucket::create(ctx, home, principal)?;
+    if shares::are_bound(ctx)? {
+        // Those with whom a person shares a folder must not put it on the web.
+        let link_policy = Some(v1::LinkPolicy { makers: v1::LinkMakers::Owner.into(), ..Default::default() });
+        let id = BucketId::from_slice(&home.bucket_id)?;
+        let bucket = ctx.must_get::<Buckets>(&id)?;
+        ctx.put::<Buckets>(&id, &v1::BucketRow { link_policy, ..bucket });
     }
+    Ok(created)
 }

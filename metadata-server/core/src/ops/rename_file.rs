@@ -8,7 +8,7 @@
 //! version under the new name, and the old name gets a delete marker.
 //!
 //! From feature level 7 on the same happens where a bucket policy protects the versions of the old name. They stay there for the
-//! bucket's keep time.
+//! bucket's keep time. From level 11 on it also happens when an editor makes a backup (`rules/saves.rs`).
 //!
 //! Lifecycle rules and `Last-Modified` are about names, so they count from the rename (`rules/version_times.rs`). Publications
 //! are about content, so they go along.
@@ -35,7 +35,8 @@ use crate::rules::versions::{
     policy_for,
 };
 use crate::rules::{
-    access_lists, buckets, edits, manifests, opened_versions, published, tags, version_times, versioning,
+    access_lists, bound_links, buckets, edits, manifests, opened_versions, published, saves, shared_folders,
+    shares, tags, version_times, versioning,
 };
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
@@ -54,23 +55,38 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenameFile) -> OpResult {
 /// `index`: of the file among those that the command renames, if that is a folder.
 pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) -> OpResult {
     let (bucket_id, bucket) = buckets::for_key(ctx, &c.bucket_id, &c.to, S3Action::PutObject)?;
+    let links = bound_links::of_file(ctx, (bucket_id, &bucket), &c.from)?;
+    let result = move_file(ctx, c, bucket_id, &bucket, index)?;
+    if c.from != c.to {
+        bound_links::file_renamed(ctx, (bucket_id, &bucket), c, links)?;
+    }
+    Ok(result)
+}
+
+fn move_file(
+    ctx: &mut Ctx<'_>,
+    c: &v1::RenameFile,
+    bucket_id: BucketId,
+    bucket: &v1::BucketRow,
+    index: Option<u16>,
+) -> OpResult {
     // The old name goes.
-    let may_go = buckets::may(ctx, Wanted::file(&bucket, &c.from), S3Action::DeleteObject)?;
+    let may_go = buckets::may(ctx, Wanted::file(bucket, &c.from), S3Action::DeleteObject)?;
     let from = versions::head(ctx, bucket_id, &c.from)?.filter(|head| !head.deleted && may_go);
     let Some(mut head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
     if bucket.has_access_row {
         // Under another name others may read the file, and the caller could be one of them.
         let row = ctx.must_get::<Versions>(&(file_of(&head)?, Newest(head.version)))?;
-        let read = Wanted { version: Some(&row), ..Wanted::file(&bucket, &c.from) };
+        let read = Wanted { version: Some(&row), ..Wanted::file(bucket, &c.from) };
         if !buckets::may(ctx, read, S3Action::GetObject)? {
             return refuse(ErrorCode::NotFound, "there is no file to rename");
         }
         // Its tags go along, and a policy can open files with certain ones.
-        tags::given(ctx, Wanted::file(&bucket, &c.to), &row.sealed_tags)?;
+        tags::given(ctx, Wanted::file(bucket, &c.to), &row.sealed_tags)?;
         if let Some(list) = &row.access_list {
-            access_lists::given(ctx, Wanted::file(&bucket, &c.to), list, &row.owner)?;
+            access_lists::given(ctx, Wanted::file(bucket, &c.to), list, &row.owner)?;
         }
-    } else if gains(ctx, &bucket, c, S3Action::GetObject)? {
+    } else if gains(ctx, bucket, c, S3Action::GetObject)? {
         return refuse(
             ErrorCode::PermissionDenied,
             "you may not read this file, so you may not move it to where you could",
@@ -81,16 +97,19 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
     check_version(target.as_ref(), c.if_to_version)?;
     // Older versions would go along, and a policy or a folder grant can allow more under the new name. Who may not see them leaves
     // them behind.
-    let history = AccessRequest::Target(Wanted::file(&bucket, &c.from), S3Action::GetObjectVersion);
+    let history = AccessRequest::Target(Wanted::file(bucket, &c.from), S3Action::GetObjectVersion);
     let leaves_history = match bucket.has_access_row {
         true => !ctx.authorize(history)?.is_allowed(),
-        false => gains(ctx, &bucket, c, S3Action::GetObjectVersion)?,
+        false => gains(ctx, bucket, c, S3Action::GetObjectVersion)?,
     };
-    let is_guarded = is_guarded(ctx, &bucket, &c.from)?;
-    let stays = leaves_history || is_guarded || published::has_many(ctx, file_of(&head)?)?;
-    let writes_over = versioning::has_versions(&bucket) || target.is_some() || stays;
+    let is_kept = is_guarded(ctx, bucket, &c.from)? || (saves::begins(c) && shares::are_bound(ctx)?);
+    let stays = leaves_history
+        || is_kept
+        || sees_further(ctx, bucket, c)?
+        || published::has_many(ctx, file_of(&head)?)?;
+    let writes_over = versioning::has_versions(bucket) || target.is_some() || stays;
     if c.from != c.to && writes_over && ctx.feature_level()? >= RELEASE_0_3 {
-        return write_over(ctx, c, bucket_id, &bucket, &head, is_guarded, index);
+        return write_over(ctx, c, bucket_id, bucket, &head, is_kept, index);
     }
     let file_id = file_of(&head)?;
     let (mut version, id) = (head.version, head.file_id.clone());
@@ -98,6 +117,9 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
         ctx.delete::<Heads>(&(bucket_id, Tail(c.from.clone())));
         let mut file = ctx.must_get::<Files>(&file_id)?;
         file.key = c.to.clone();
+        if bucket.has_bound_shares && shared_folders::is_entered(ctx, bucket_id, &c.from, &c.to)? {
+            file.entered = ctx.position;
+        }
         ctx.put::<Files>(&file_id, &file);
         published::rename(ctx, file_id, &c.to)?;
         if ctx.feature_level()? >= RELEASE_0_5 {
@@ -143,6 +165,15 @@ fn reseal(ctx: &Ctx<'_>, c: &v1::RenameFile, row: &mut v1::VersionRow) -> Result
 fn gains(ctx: &Ctx<'_>, bucket: &v1::BucketRow, c: &v1::RenameFile, called: S3Action) -> Result<bool, Fault> {
     let ask = |key: &str| ctx.authorize(AccessRequest::Target(Wanted::file(bucket, key), called));
     Ok(!ask(&c.from)?.is_allowed() && ask(&c.to)?.is_allowed())
+}
+
+/// Whether the caller would see versions under the new name that a bound grant hides under the old one.
+fn sees_further(ctx: &Ctx<'_>, bucket: &v1::BucketRow, c: &v1::RenameFile) -> Result<bool, Fault> {
+    let (from, to) = (Wanted::file(bucket, &c.from), Wanted::file(bucket, &c.to));
+    let called = S3Action::GetObjectVersion;
+    Ok(ctx.horizon(from, called)?.hides_anything()
+        && !ctx.horizon(to, called)?.hides_anything()
+        && ctx.authorize(AccessRequest::Target(to, called))?.is_allowed())
 }
 
 /// Whether the versions must stay under this name. They must if the policy has a condition about tags, because the tags of
@@ -210,6 +241,9 @@ fn write_over(
     } else {
         mark(ctx, bucket_id, &c.from, head);
         drop_version(ctx, from, head.version)?;
+    }
+    if shares::are_bound(ctx)? {
+        versions::mark_as_moved(ctx, bucket_id, &c.from)?;
     }
     Ok(v1::CommandResult {
         file_id: file_id.to_vec().into(),

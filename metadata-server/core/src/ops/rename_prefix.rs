@@ -1,7 +1,8 @@
 //! RenamePrefix: renames all files of a folder in one command, each as `rename_file.rs` does. If one cannot move, none does.
 //!
 //! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
-//! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along.
+//! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along, and so can
+//! its links (`rules/folder_moves.rs`).
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,7 @@ use crate::rows::heads::Heads;
 use crate::rows::published::PublicationsByKey;
 use crate::rows::{self, Pair, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets, folder_grants};
+use crate::rules::{access_lists, buckets, folder_grants, folder_moves};
 
 const HEADS_PER_SCAN: usize = 256;
 
@@ -73,6 +74,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
         bucket_id: c.bucket_id.clone(),
         to: new_name(c, &from),
         from,
+        keep_links: c.keep_links,
         ..Default::default()
     };
     let renames: Vec<_> = sources.into_iter().map(rename).collect();
@@ -100,11 +102,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
         })?;
     }
     // Only now, because the caller may have needed them for the files.
-    for grant in grants {
-        let ((_, _, Tail(folder)), _) = &grant;
-        let prefix = new_name(c, folder);
-        folder_grants::rename(ctx, grant, prefix)?;
-    }
+    folder_moves::move_shares(ctx, (bucket_id, &bucket), (&c.from, &c.to), c.keep_links)?;
     Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
 }
 
@@ -198,7 +196,8 @@ fn obstacle(
                 "a grant of the folder would give more under the new name than you may do there",
             ));
         }
-        if actions.sees_versions() && has_trash(ctx, bucket_id, &new)? {
+        // A bound grant hides them.
+        if row.since == 0 && actions.sees_versions() && has_trash(ctx, bucket_id, &new)? {
             return Ok(Some("a grant to edit would show the files that were deleted under the new name"));
         }
     }

@@ -23,7 +23,7 @@ use crate::testing::*;
 
 fn rename_prefix(bucket: &[u8], from: &str, to: &str) -> Kind {
     let (bucket_id, from, to) = (bucket.to_vec().into(), from.into(), to.into());
-    Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, replace_empty: true })
+    Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, replace_empty: true, ..Default::default() })
 }
 
 fn command(who: PrincipalId, kind: Kind) -> v1::Command {

@@ -11,7 +11,7 @@ use crate::rows::buckets::Buckets;
 use crate::rows::folder_grants::{FolderGrants, FolderGrantsBySubject};
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{folder_grants, principals};
+use crate::rules::{folder_grants, principals, shares};
 
 const LEVELS: [Actions; 4] = [Actions::NONE, Actions::READ, Actions::WRITE, Actions::EDIT];
 
@@ -52,7 +52,16 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetFolderGrant) -> OpResult {
     if !exists {
         check_limits(ctx, id, subject)?;
     }
+    // A change of the level leaves a grant as old as it is.
+    let since = match shares::are_bound(ctx)? {
+        true => ctx.get::<FolderGrants>(&key)?.map_or(ctx.position, |row| row.since),
+        false => 0,
+    };
+    if since != 0 {
+        shares::begin(ctx, id, &c.prefix, true)?;
+    }
     let row = v1::PermissionRow {
+        since,
         actions: c.actions,
         given_by: ctx.caller.to_vec().into(),
         unix_ms: ctx.unix_ms,

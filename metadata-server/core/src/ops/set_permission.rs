@@ -43,6 +43,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetPermission) -> OpResult {
         actions: c.actions,
         given_by: ctx.caller.to_vec().into(),
         unix_ms: ctx.unix_ms,
+        since: 0,
     };
     permissions::put(ctx, bucket, subject, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })

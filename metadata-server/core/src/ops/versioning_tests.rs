@@ -302,7 +302,7 @@ fn deletions_have_no_content_to_read_or_copy() {
     let found = query::find_by_path(&world.kv, &viewer, &path, Some(gone.version), Action::Read).unwrap();
     assert!(found.row.is_none() && !found.current);
     assert_eq!(found.version_id(), gone.version.to_string());
-    let history = query::history(&world.kv, &found, None, 9).unwrap();
+    let history = query::history(&world.kv, &world.viewer(world.admin), &found, None, 9).unwrap();
     assert_eq!(history.iter().map(|one| one.row.is_none()).collect::<Vec<_>>(), [false, true, false]);
     // Stored files get another number of copies, and delete markers have none.
     world.ok(ann, set_bucket("photos", 2));

@@ -7,6 +7,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION};
 
 use super::files::{head, null_version};
 use super::list::{ListParams, Listed, cursor_behind, fold, list, read_cursor, write_cursor};
+use crate::authz::Horizon;
 use crate::kv::KvRead;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
@@ -46,7 +47,7 @@ pub fn bucket_versions(
     after_version: Option<u64>,
 ) -> Result<VersionsPage, DfsError> {
     let limit = if params.limit == 0 { MAX_LIST_ENTRIES } else { params.limit } as usize;
-    let mut found = Found { kv, most: limit + 1, entries: Vec::new() };
+    let mut found = Found { kv, horizon: params.horizon, most: limit + 1, entries: Vec::new() };
     let (begun, mut cursor) = match params.cursor.split_once('.') {
         Some(inside) => (Some(read_inside(inside)?), String::new()),
         None => {
@@ -108,6 +109,7 @@ fn read_inside((version, key): (&str, &str)) -> Result<(String, u64), DfsError> 
 
 struct Found<'k> {
     kv: &'k dyn KvRead,
+    horizon: Horizon,
     /// One more than fit the page, so that it is known whether there is a next one.
     most: usize,
     entries: Vec<ListedVersion>,
@@ -157,7 +159,8 @@ impl Found<'_> {
     /// Adds the versions of a key, and only those older than `before` if that is given.
     fn try_add(&mut self, key: &str, head: &v1::HeadRow, before: Option<u64>) -> Result<(), RowError> {
         let file_id = file_of(head)?;
-        let is_shown = !head.deleted || head.marker;
+        let horizon = self.horizon.for_file(self.kv, file_id)?;
+        let is_shown = !head.deleted || (head.marker && horizon.shows(head.version));
         if is_shown && before.is_none_or(|before| head.version < before) {
             let row = rows::must_get::<Versions>(self.kv, &(file_id, Newest(head.version)))?;
             self.push(key, file_id, head.version, row, true);
@@ -166,6 +169,9 @@ impl Found<'_> {
         let room = self.most.saturating_sub(self.entries.len());
         for (past, ()) in rows::scan::<PastVersions>(self.kv, &file_id, after.as_ref(), room)? {
             let row = rows::must_get::<Versions>(self.kv, &past)?;
+            if !horizon.shows_version(past.1.0, &row) {
+                break;
+            }
             self.push(key, file_id, past.1.0, row, false);
         }
         Ok(())

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION};
 
-use crate::authz::Authorized;
+use crate::authz::{Authorized, Horizon, S3Action, Target, Viewer};
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -125,9 +125,10 @@ pub(super) fn null_version(
 }
 
 /// The history of a file, newest first: its delete marker, if it is deleted now, and the versions that are kept. At
-/// most `limit` of them, and only those older than `before` if that is given.
+/// most `limit` of them, and only those older than `before` if that is given. It ends at the viewer's horizon.
 pub fn history(
     kv: &dyn KvRead,
+    viewer: &Viewer,
     found: &Authorized<FileView>,
     before: Option<u64>,
     limit: usize,
@@ -149,8 +150,13 @@ pub fn history(
         })
         .into_iter()
         .collect();
+    let target = Target::file(&found.bucket, &found.file.key);
+    let horizon = Horizon::of(kv, viewer, target, S3Action::ListBucketVersions)?.for_file(kv, file_id)?;
     for (version, row) in versions_page(kv, file_id, before, limit.saturating_sub(page.len()))? {
         let current = current == Some(version);
+        if !current && !horizon.shows_version(version, &row) {
+            continue;
+        }
         let view = FileView { version, row: Some(row), marker: None, current, ..FileView::clone(found) };
         page.push(view.with_marker());
     }
@@ -220,7 +226,7 @@ mod tests {
         assert_eq!((marker.version, marker.owner.as_ref()), (gone.version, ann.as_bytes().as_slice()));
         assert!(marker.unix_ms > 0);
         let history = |before, limit| -> Vec<(u64, bool)> {
-            let page = history(&world.kv, &gone, before, limit).unwrap();
+            let page = history(&world.kv, &world.viewer(ann), &gone, before, limit).unwrap();
             page.iter().map(|view| (view.version, view.row.is_none() && view.current)).collect()
         };
         let (newest, second, first) = ((gone.version, true), (two.version, false), (one.version, false));

@@ -9,11 +9,11 @@ use super::buckets::bucket_by_id;
 use super::files::head;
 use super::principals::{credential, credentials_of};
 use crate::authz::given::Given;
-use crate::authz::lookup::bucket_for_key;
-use crate::authz::{AccessRequest, S3Action, Target, Viewer, authorize};
+use crate::authz::lookup::{bucket_for, bucket_for_key};
+use crate::authz::{AccessRequest, Action, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rows;
-use crate::rows::links::{Links, LinksByOwner};
+use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::{self, RELEASE_0_9};
 use crate::rules::forms;
@@ -22,6 +22,11 @@ use crate::rules::versions::file_of;
 
 pub fn link(kv: &dyn KvRead, id: CredentialId) -> Result<Option<v1::LinkRow>, DfsError> {
     Ok(rows::get::<Links>(kv, &id)?)
+}
+
+/// Whether a link has or had this id.
+pub fn is_link(kv: &dyn KvRead, id: CredentialId) -> Result<bool, DfsError> {
+    Ok(rows::exists::<Links>(kv, &id)? || rows::exists::<LinkTombstones>(kv, &id)?)
 }
 
 /// The links that a user has made.
@@ -38,7 +43,7 @@ pub struct FolderLinkPage {
 }
 
 /// The links of all users to this folder and to those below it, and `with_files` those to the files there. The viewer must be
-/// allowed to list it and to delete there.
+/// allowed to list it and to delete there, or manage the bucket.
 pub fn folder_links(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -48,8 +53,11 @@ pub fn folder_links(
     after: Option<CredentialId>,
 ) -> Result<FolderLinkPage, DfsError> {
     forms::folder(folder)?;
-    bucket_for_key(kv, viewer, bucket, folder, S3Action::ListBucket)?;
-    let bucket = bucket_for_key(kv, viewer, bucket, folder, S3Action::DeleteObject)?;
+    let bucket = bucket_for_key(kv, viewer, bucket, folder, S3Action::ListBucket)
+        .and_then(|_| bucket_for_key(kv, viewer, bucket, folder, S3Action::DeleteObject))
+        .or_else(|error| {
+            bucket_for(kv, viewer, bucket, Action::Manage).map(|row| row.into_inner()).or(Err(error))
+        })?;
     link_page(kv, with_files, after, |row| {
         Ok(row.bucket_id == bucket.bucket_id && row.key.starts_with(folder))
     })
@@ -73,7 +81,7 @@ pub fn visible_links(
     })
 }
 
-/// Links have no index by bucket, so the pages together walk all links of the cluster.
+/// Only bound links have an index by bucket, so the pages together walk all links of the cluster.
 fn link_page(
     kv: &dyn KvRead,
     with_files: bool,

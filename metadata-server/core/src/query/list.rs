@@ -8,6 +8,7 @@ use dfs_types::limits::{MAX_CURSOR_BYTES, MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, DfsError, ErrorCode};
 
 use super::RowBudget;
+use crate::authz::Horizon;
 use crate::kv::KvRead;
 use crate::rows::heads::Heads;
 use crate::rows::{self, Pair, Part, RowError, Tail};
@@ -26,13 +27,15 @@ pub struct ListParams<'a> {
     /// 1..=1,000; 0 means 1,000.
     pub limit: u32,
     pub include_deleted: bool,
-    /// Leaves out the files that are not deleted.
+    /// Leaves out the files that are not deleted, and those that were only moved.
     pub only_deleted: bool,
     /// Of the deleted files only those whose delete marker is a version.
     pub include_markers: bool,
     /// Only keys behind this one, in the order of their bytes. Empty: all.
     pub start_after: &'a str,
     pub budget: RowBudget,
+    /// Leaves out what was deleted or replaced by then.
+    pub horizon: Horizon,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -88,6 +91,7 @@ fn list_bounded(
         let mut folded = false;
         for ((_, Tail(key)), head) in found {
             let is_listed = match head.deleted {
+                true if !params.horizon.shows(head.version) || (head.moved && params.only_deleted) => false,
                 true => params.include_deleted || params.include_markers && head.marker,
                 false => !params.only_deleted,
             };

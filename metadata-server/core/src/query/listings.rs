@@ -12,7 +12,11 @@ use crate::kv::KvRead;
 impl Authorized<Listing> {
     /// See [`system::list`].
     pub fn files(&self, kv: &dyn KvRead, params: ListParams<'_>) -> Result<ListPage, DfsError> {
-        system::list(kv, self.bucket_id, &ListParams { prefix: &self.prefix, ..params })
+        system::list(
+            kv,
+            self.bucket_id,
+            &ListParams { prefix: &self.prefix, horizon: self.horizon, ..params },
+        )
     }
 
     /// See [`system::bucket_versions`].
@@ -25,7 +29,7 @@ impl Authorized<Listing> {
         system::bucket_versions(
             kv,
             self.bucket_id,
-            &ListParams { prefix: &self.prefix, ..params },
+            &ListParams { prefix: &self.prefix, horizon: self.horizon, ..params },
             after_version,
         )
     }

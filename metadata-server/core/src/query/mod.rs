@@ -22,6 +22,7 @@ mod feed_retention;
 mod files;
 mod find;
 mod folder_grants;
+mod former_folders;
 mod grantees;
 mod inconsistencies;
 mod lifecycle;
@@ -29,6 +30,7 @@ mod links;
 mod list;
 mod listings;
 mod master_key;
+mod name_pattern;
 mod nodes;
 mod principals;
 mod public_files;
@@ -41,6 +43,7 @@ mod stripes;
 mod succession;
 mod tolerance;
 mod unlisted;
+mod upload_readers;
 mod uploads;
 mod usage;
 mod work;
@@ -55,6 +58,7 @@ pub use crate::authz::lookup::{
 };
 pub use crate::authz::summary::rights_in;
 pub use crate::rules::lifecycle::lifecycle_day_ms;
+pub use crate::rules::link_policy::link_policy;
 pub use crate::rules::links::is_used_up as link_is_used_up;
 pub use crate::rules::published_data::published_data;
 pub use crate::rules::publishing::Waiting;
@@ -109,14 +113,15 @@ pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
 };
 pub use links::{
-    FolderLinkPage, folder_links, link, link_binding, link_gives, link_has_ended, links_of, longest_link,
-    visible_links,
+    FolderLinkPage, folder_links, is_link, link, link_binding, link_gives, link_has_ended, links_of,
+    longest_link, visible_links,
 };
 pub use list::{ListPage, ListParams, Listed};
 pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
     to_erase,
 };
+pub use name_pattern::NamePattern;
 pub(crate) use nodes::is_before;
 pub use nodes::{
     NodeView, device_to_store, is_in_maintenance, node, node_by_incarnation, node_rows, nodes,
@@ -148,6 +153,7 @@ pub use tolerance::{
     TOLERANCE_PAGE, TolerancePage, tolerance_of_chunk, tolerance_of_deficits, tolerance_page,
 };
 pub use unlisted::{DeficitTotals, deficit_totals};
+pub use upload_readers::upload_readers;
 pub use uploads::{parts_page, upload_chunks, upload_entries, upload_head, upload_now};
 pub use usage::{
     bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,

@@ -12,7 +12,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 use sha2::{Digest as _, Sha256};
 
 use super::FileView;
-use crate::authz::{AccessRequest, Action, Authorized, S3Action, Target, Viewer, authorize};
+use crate::authz::{AccessRequest, Action, Authorized, Horizon, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
@@ -150,8 +150,10 @@ pub fn publication_gives(
     if !authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObject))?.is_allowed() {
         return Ok(false);
     }
+    let horizon = Horizon::of(kv, viewer, target, S3Action::GetObjectVersion)?;
     Ok(is_current(kv, row)?
-        || authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObjectVersion))?.is_allowed())
+        || (authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObjectVersion))?.is_allowed()
+            && horizon.for_file(kv, FileId::from_slice(&row.file_id)?)?.shows_version(row.version, &version)))
 }
 
 /// Whether the file has the published version now.

@@ -47,6 +47,7 @@ pub mod recodings;
 pub mod recovery;
 pub mod requests;
 pub mod revoked_certificates;
+pub mod shares;
 pub mod signing_keys;
 pub mod trash;
 pub mod uploads;
@@ -157,6 +158,10 @@ kinds! {
     FeedEntry = 0xd1,
     Notifications = 0xd2,
     CredentialByIdentity = 0xd8,
+    LinkByKey = 0xe8,
+    SharedFolder = 0xe9,
+    EmptiedFolder = 0xea,
+    FolderMove = 0xeb,
 }
 
 impl Kind {

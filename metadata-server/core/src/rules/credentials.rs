@@ -112,15 +112,20 @@ pub(crate) fn is_last_way_in(
 
 /// Lets a credential end at the latest with that of the caller.
 pub(crate) fn end_with_caller(ctx: &Ctx<'_>, row: &mut v1::CredentialRow) -> Result<(), RowError> {
+    if let Some(own) = of_caller(ctx)? {
+        end_with(row, &own);
+    }
+    Ok(())
+}
+
+/// The same for any other credential.
+pub(crate) fn end_with(row: &mut v1::CredentialRow, other: &v1::CredentialRow) {
     let earlier = |one: u64, other: u64| match (one, other) {
         (0, end) | (end, 0) => end,
         _ => one.min(other),
     };
-    if let Some(own) = of_caller(ctx)? {
-        row.expires_ms = earlier(row.expires_ms, own.expires_ms);
-        row.expires_unix_ms = earlier(row.expires_unix_ms, own.expires_unix_ms);
-    }
-    Ok(())
+    row.expires_ms = earlier(row.expires_ms, other.expires_ms);
+    row.expires_unix_ms = earlier(row.expires_unix_ms, other.expires_unix_ms);
 }
 
 /// All credentials of a principal that goes. Its row is written by the caller.

@@ -4,6 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_FOLDER_GRANTS;
 use dfs_types::{Actions, BucketId, PrincipalId};
 
+use super::shares;
 use crate::kv::KvRead;
 use crate::ops::ctx::Ctx;
 use crate::rows::folder_grants::{FolderGrants, FolderGrantsBySubject, GrantKey};
@@ -30,7 +31,7 @@ pub(crate) fn delete(ctx: &mut Ctx<'_>, key: &GrantKey) {
     ctx.delete::<FolderGrantsBySubject>(&(key.1, key.0, key.2.clone()));
 }
 
-/// Gives a grant another prefix. If its subject has one there, the higher level holds.
+/// Gives a grant another prefix. If its subject has one there, the higher level holds, and the later beginning.
 pub(crate) fn rename(
     ctx: &mut Ctx<'_>,
     (key, row): Pair<FolderGrants>,
@@ -38,11 +39,12 @@ pub(crate) fn rename(
 ) -> Result<(), RowError> {
     delete(ctx, &key);
     let key = (key.0, key.1, Tail(prefix));
-    let there = ctx.get::<FolderGrants>(&key)?.map_or(Actions::NONE, |row| Actions::known(row.actions));
+    let there = ctx.get::<FolderGrants>(&key)?.unwrap_or_default();
+    let actions = row.actions | Actions::known(there.actions).bits();
     // The position hides the past of the new name in the change feed.
-    let row = v1::PermissionRow { actions: row.actions | there.bits(), position: ctx.position, ..row };
+    let row = v1::PermissionRow { actions, position: ctx.position, since: row.since.max(there.since), ..row };
     put(ctx, &key, &row);
-    Ok(())
+    if row.since == 0 { Ok(()) } else { shares::begin(ctx, key.0, &key.2.0, true) }
 }
 
 pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {

@@ -6,19 +6,34 @@ use dfs_types::{BucketId, CredentialId, PrincipalId};
 
 use super::features::RELEASE_0_9;
 use super::forms::{self, Check, invalid};
-use super::{credentials, identities, usage};
+use super::{bound_links, credentials, identities, usage, versions};
 use crate::authz::has_expired;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::buckets::Buckets;
 use crate::rows::credentials::Credentials;
+use crate::rows::files::Files;
+use crate::rows::heads::Heads;
 use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::principals::Principals;
-use crate::rows::{self, RowError};
+use crate::rows::{self, RowError, Tail};
 
 pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
     let (expires_ms, expires_unix_ms) = (row.expires_ms, row.expires_unix_ms);
     has_expired(&v1::CredentialRow { expires_ms, expires_unix_ms, ..Default::default() }, clock)
+}
+
+/// Whether the name of a link to a file leads to something that was not shared.
+///
+/// Another file may have taken the name. A file that is put after the shared one was deleted has the same id, because it
+/// continues the history, so `since` tells them apart. And if the shared version is deleted, an older one becomes current.
+pub(crate) fn has_lapsed(kv: &dyn KvRead, bucket: BucketId, row: &v1::LinkRow) -> Result<bool, RowError> {
+    let head = rows::get::<Heads>(kv, &(bucket, Tail(row.key.clone())))?;
+    let Some(head) = head.filter(|head| head.file_id == row.file_id && head.version >= row.version) else {
+        return Ok(true);
+    };
+    let file = rows::get::<Files>(kv, &versions::file_of(&head)?)?;
+    Ok(row.awaits_save != 0 || file.is_none_or(|file| file.since > row.position))
 }
 
 /// The credential with which a link ends.
@@ -95,6 +110,11 @@ pub(crate) fn is_taken(ctx: &Ctx<'_>, id: CredentialId) -> Result<bool, RowError
 
 /// Leaves a tombstone. Any user who knows the URL could otherwise serve other content to those who still open it.
 pub(crate) fn delete(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId) -> Result<(), RowError> {
+    if super::shares::are_bound(ctx)?
+        && let Some(row) = ctx.get::<Links>(&id)?.filter(|row| row.bound)
+    {
+        bound_links::unindex(ctx, id, &row)?;
+    }
     ctx.delete::<Links>(&id);
     ctx.delete::<LinksByOwner>(&(owner, id));
     if ctx.feature_level()? < RELEASE_0_9 {
@@ -104,8 +124,13 @@ pub(crate) fn delete(ctx: &mut Ctx<'_>, owner: PrincipalId, id: CredentialId) ->
     usage::count_link_tombstone(ctx, owner)
 }
 
-/// Whether a user may have one more link. Links that are over are deleted only when there is no room without that. Only
-/// cluster time deletes one, because wall clocks can be wrong for a while.
+/// Whether a link is over for good. Only cluster time says so, because wall clocks can be wrong for a while.
+pub(super) fn can_go(ctx: &Ctx<'_>, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
+    let has_expired = row.expires_ms != 0 && ctx.clock.cluster_ms >= row.expires_ms;
+    Ok(has_expired || is_revoked(ctx.kv(), owner, row)?)
+}
+
+/// Whether a user may have one more link. Links that are over are deleted only when there is no room without that.
 pub(crate) fn has_room(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<bool, Fault> {
     let all = rows::scan::<LinksByOwner>(ctx.kv(), &owner, None, MAX_LINKS)?;
     if all.len() < MAX_LINKS {
@@ -114,9 +139,8 @@ pub(crate) fn has_room(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<bool, Fa
     let mut has_room = false;
     for ((_, id), ()) in all {
         let row = ctx.must_get::<Links>(&id)?;
-        let has_expired = row.expires_ms != 0 && ctx.clock.cluster_ms >= row.expires_ms;
-        let has_ended = has_expired || is_revoked(ctx.kv(), owner, &row)?;
-        if has_ended || ctx.get::<Buckets>(&BucketId::from_slice(&row.bucket_id)?)?.is_none() {
+        if can_go(ctx, owner, &row)? || ctx.get::<Buckets>(&BucketId::from_slice(&row.bucket_id)?)?.is_none()
+        {
             delete(ctx, owner, id)?;
             has_room = true;
         }

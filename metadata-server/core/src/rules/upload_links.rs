@@ -9,6 +9,7 @@ use dfs_types::ids::hex;
 use dfs_types::path::{MAX_FILE_NAME_BYTES, check_file_name};
 use dfs_types::{CredentialId, ErrorCode, FileId};
 
+use super::shares;
 use super::versions::{self, Target};
 use crate::authz::{self, AccessRequest, S3Action};
 use crate::ops::ctx::{Ctx, Fault, refuse};
@@ -50,7 +51,8 @@ pub(crate) fn install(
     let (name, uploads) = admit(&link, target.key, row.size, is_plain)?;
     let key = free_key(ctx, target, &link.key, name)?;
     ctx.put::<Links>(&id, &v1::LinkRow { upload: Some(uploads), used_unix_ms: ctx.unix_ms, ..link });
-    versions::install(ctx, &Target { key: &key, ..*target }, row)
+    let row = v1::VersionRow { by_link: shares::are_bound(ctx)?, ..row.clone() };
+    versions::install(ctx, &Target { key: &key, ..*target }, &row)
 }
 
 /// Other links are good for no command that writes.

@@ -7,6 +7,7 @@ use dfs_proto::v1;
 use dfs_types::FileId;
 
 use super::features::RELEASE_0_10;
+use super::shares;
 use crate::ops::ctx::Ctx;
 use crate::rows::RowError;
 use crate::rows::versions::{Newest, Versions};
@@ -33,7 +34,9 @@ pub(crate) fn arrive(ctx: &Ctx<'_>, row: &mut v1::VersionRow) -> Result<(), RowE
 pub(crate) fn replace(ctx: &mut Ctx<'_>, file_id: FileId, version: u64) -> Result<(), RowError> {
     if are_recorded(ctx)? {
         let key = (file_id, Newest(version));
-        let row = v1::VersionRow { replaced_unix_ms: ctx.unix_ms, ..ctx.must_get::<Versions>(&key)? };
+        let replaced_position = if shares::are_bound(ctx)? { ctx.position } else { 0 };
+        let row = ctx.must_get::<Versions>(&key)?;
+        let row = v1::VersionRow { replaced_unix_ms: ctx.unix_ms, replaced_position, ..row };
         ctx.put::<Versions>(&key, &row);
     }
     Ok(())
@@ -44,7 +47,7 @@ pub(crate) fn revive(ctx: &Ctx<'_>, row: &mut v1::VersionRow) -> Result<(), RowE
     if are_recorded(ctx)? {
         let from_unix_ms = row.displaced.map_or(row.replaced_unix_ms, |span| span.from_unix_ms);
         row.displaced = Some(v1::TimeSpan { from_unix_ms, until_unix_ms: ctx.unix_ms });
-        row.replaced_unix_ms = 0;
+        (row.replaced_unix_ms, row.replaced_position) = (0, 0);
         row.arrived_position = ctx.position;
     }
     Ok(())

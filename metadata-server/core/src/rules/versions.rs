@@ -132,6 +132,8 @@ pub(crate) fn head_for(
         arrived_position: row.arrived_position,
         origin: row.origin.clone(),
         attributes_position: row.attributes_position,
+        moved: row.moved,
+        by_link: row.by_link,
     }
 }
 
@@ -154,6 +156,18 @@ pub(crate) fn mark(ctx: &mut Ctx<'_>, bucket_id: BucketId, key: &str, head: &v1:
     let marked = delete_marker(ctx, head);
     ctx.put::<Heads>(&(bucket_id, Tail(key.to_owned())), &marked);
     lower(&mut ctx.count().files, 1);
+}
+
+/// The delete marker that this command has given a name is that of a rename.
+pub(crate) fn mark_as_moved(ctx: &mut Ctx<'_>, bucket_id: BucketId, key: &str) -> Result<(), RowError> {
+    let Some(head) = head(ctx, bucket_id, key)? else { return Ok(()) };
+    if head.marker {
+        let version = (file_of(&head)?, Newest(head.version));
+        let row = ctx.must_get::<Versions>(&version)?;
+        ctx.put::<Versions>(&version, &v1::VersionRow { moved: true, ..row });
+    }
+    ctx.put::<Heads>(&(bucket_id, Tail(key.to_owned())), &v1::HeadRow { moved: true, ..head });
+    Ok(())
 }
 
 /// The name that gets a new version.
@@ -223,6 +237,7 @@ pub(crate) fn install_with_origin(
         first_unix_ms: 0,
         arrived_position: 0,
         replaced_unix_ms: 0,
+        replaced_position: 0,
         displaced: None,
         shares_number: false,
         published: is_published,

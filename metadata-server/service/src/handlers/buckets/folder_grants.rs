@@ -68,6 +68,7 @@ impl Session {
                 grants.push(v1::FolderGrant {
                     given_by: name_of(&view, &found.row.given_by)?,
                     given_unix_ms: found.row.unix_ms,
+                    bound: found.row.since != 0,
                     ..grant(&view, format!("/{name}/{}", found.prefix), found.subject, found.row.actions)?
                 });
             }

@@ -42,6 +42,7 @@ fn message(
         name: row.name.clone(),
         policy: row.policy,
         default_policy: row.default_policy,
+        link_policy: row.link_policy,
         keep_ms: row.keep_ms,
         realm: row.realm,
         owner: row.owner.clone(),

@@ -100,6 +100,9 @@ impl Session {
                 names.insert(record.principal_id.clone(), name_of(&view, &record.principal_id)?);
             }
             entry.user.clone_from(&names[&record.principal_id]);
+            if let Ok(credential) = CredentialId::from_slice(&record.credential_id) {
+                entry.by_link = query::is_link(&view, credential)?;
+            }
         }
         answer.position = view.position().0;
         Ok(answer)

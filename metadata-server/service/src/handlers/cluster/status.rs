@@ -108,6 +108,7 @@ impl Session {
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
             strangers_forbidden: cluster.strangers_forbidden,
+            link_policy: cluster.link_policy,
             backups: Some(self.backup_status(&view)?),
             ..of_chunks
         };

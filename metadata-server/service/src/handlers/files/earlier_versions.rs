@@ -44,7 +44,7 @@ impl Session {
             self.full_info(view, &found, 0)
         };
         for depth in HISTORY_DEPTHS {
-            let history = query::history(view, &found, None, depth)?;
+            let history = query::history(view, viewer, &found, None, depth)?;
             let infos: Vec<_> = history.iter().map(|entry| history_info(entry, 0)).collect();
             let index = infos.iter().position(|info| point.selects(info));
             if index.is_none() && history.len() == depth {

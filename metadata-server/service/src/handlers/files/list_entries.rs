@@ -44,6 +44,8 @@ impl Session {
                     chunks: head.chunks,
                     inline: head.inline,
                     deleted: head.deleted,
+                    moved: head.moved,
+                    by_link: head.by_link,
                     position,
                     ..Default::default()
                 }),

@@ -93,7 +93,14 @@ impl Session {
             true => None,
             false => Some(query::rights_in(view, viewer, bucket, &request.prefix)?),
         };
-        Ok(v1::ListResponse { entries, earlier, next_cursor, position, rights })
+        let mut former_folders = Vec::new();
+        if request.include_deleted && request.cursor.is_empty() && rights.is_some() {
+            for rename in listing.former_folders(view, viewer)? {
+                let (path, user) = (format!("/{name}/{}", rename.from), name_of(view, &rename.moved_by)?);
+                former_folders.push(v1::FormerFolder { path, unix_ms: rename.unix_ms, user });
+            }
+        }
+        Ok(v1::ListResponse { entries, earlier, next_cursor, position, rights, former_folders })
     }
 
     pub async fn list_versions(
@@ -117,7 +124,7 @@ impl Session {
             })?),
         };
         let found = self.find(view, &request.file, Action::History)?;
-        let page = query::history(view, &found, before, limit)?;
+        let page = query::history(view, self.viewer()?, &found, before, limit)?;
         let next_cursor = match page.last() {
             Some(last) if page.len() == limit => last.version.to_string(),
             _ => String::new(),
@@ -215,6 +222,7 @@ impl Session {
             only_kept: request.only_kept,
             origin: self.permitted_origin(request.origin)?,
             bypass_retention: request.bypass_retention,
+            keep_shares: request.keep_shares,
         });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::DeleteResponse {
@@ -223,6 +231,7 @@ impl Session {
             position: result.position,
             own_id: result.own_id,
             marker: result.marker,
+            ended_shares: result.ended_shares.map(|ended| *ended),
         })
     }
 
@@ -249,9 +258,12 @@ impl Session {
             if_to_version: request.if_to_version,
             edit,
             root,
+            keep_links: request.keep_links,
+            keep_shares: request.keep_shares,
         });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.info_after(&to, result)
+        let mut result = self.propose(&request.mutation, kind).await?;
+        let ended_shares = result.ended_shares.take();
+        Ok(v1::FileInfo { ended_shares, ..self.info_after(&to, result)? })
     }
 
     pub async fn copy(&self, request: v1::CopyRequest) -> Result<v1::FileInfo, DfsError> {

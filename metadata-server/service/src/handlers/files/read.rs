@@ -52,6 +52,8 @@ pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
         policy: row.and_then(|row| if row.inline { found.bucket.policy } else { row.policy }),
         inline: row.is_some_and(|row| row.inline || row.manifest_id.is_empty()),
         deleted: row.is_none(),
+        moved: marker.is_some_and(|marker| marker.moved),
+        by_link: row.is_some_and(|row| row.by_link),
         position,
         version_id: found.version_id(),
         current: found.current,

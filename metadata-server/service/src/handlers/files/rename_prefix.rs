@@ -29,6 +29,8 @@ impl Session {
             from: from.key.to_string(),
             to: to.key.to_string(),
             replace_empty: request.replace_empty,
+            keep_links: request.keep_links,
+            keep_shares: request.keep_shares,
         });
         let result = self.propose(&request.mutation, kind).await?;
         // The folder has moved, so the call must not fail any more.
@@ -38,6 +40,7 @@ impl Session {
             files: result.count as u32,
             renamed: renamed.unwrap_or_default(),
             position: result.position,
+            ended_shares: result.ended_shares.map(|ended| *ended),
         })
     }
 }

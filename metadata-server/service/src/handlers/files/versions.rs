@@ -64,6 +64,8 @@ impl Session {
                         chunks: row.chunks,
                         inline: row.inline,
                         deleted: row.marker,
+                        moved: row.moved,
+                        by_link: row.by_link,
                         position,
                         etag: etags.open(&row.sealed_etag)?,
                         // S3 names the only version of a file `null` in a bucket without versioning too.

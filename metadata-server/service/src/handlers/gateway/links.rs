@@ -103,11 +103,17 @@ impl Operations {
             return Ok(Err(LinkRefusal::UsedUp));
         }
         let expires_unix_ms = expiry(&row, &clock);
+        let readers = match row.upload {
+            Some(_) => query::upload_readers(view, &viewer, &bucket, &row.key)?,
+            None => v1::UploadReaders::Unspecified,
+        };
         let upload = row.upload.map(|upload| v1::UploadAllowance {
             bytes_left: upload.max_bytes.saturating_sub(upload.bytes),
             files_left: upload.max_files.saturating_sub(upload.files),
             expires_unix_ms,
+            readers: readers.into(),
         });
+        let details = row.details.unwrap_or_default();
         let claims = v1::TicketClaims {
             principal_id: row.principal_id,
             credential_id: id.to_vec().into(),
@@ -123,6 +129,9 @@ impl Operations {
             folder: row.file_id.is_empty(),
             limited: row.max_uses != 0,
             upload,
+            title: details.title,
+            shared_by: if details.shows_maker { viewer.row().name.clone() } else { String::new() },
+            asks_name: details.asks_name && upload.is_some(),
             unlock_token,
             expires_unix_ms,
             ..Default::default()

@@ -12,7 +12,7 @@ use dfs_proto::v1::file_selector::By;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_PASSWORD_BYTES};
 use dfs_types::path::split_path;
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::apply::{RELEASE_0_10, require_level};
+use metadata_core::apply::{RELEASE_0_10, RELEASE_0_11, require_level};
 use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -70,7 +70,7 @@ impl UsesForTick {
     }
 }
 
-fn info(
+pub(super) fn info(
     kv: &dyn KvRead,
     id: CredentialId,
     row: &v1::LinkRow,
@@ -90,6 +90,8 @@ fn info(
         position,
         upload: row.upload,
         ends_with: query::link_binding(kv, row)?.into(),
+        details: row.details.clone(),
+        bound: row.bound,
     })
 }
 
@@ -119,8 +121,10 @@ impl Session {
         request: v1::CreateUploadLinkRequest,
     ) -> Result<v1::LinkInfo, DfsError> {
         require_level(&self.local()?, RELEASE_0_10)?;
-        let v1::CreateUploadLinkRequest { mutation, link_id, path, lifetime_ms, password, upload } = request;
-        let request = v1::CreateLinkRequest { mutation, link_id, path, lifetime_ms, password, max_uses: 0 };
+        let v1::CreateUploadLinkRequest { mutation, link_id, path, lifetime_ms, password, upload, details } =
+            request;
+        let request =
+            v1::CreateLinkRequest { mutation, link_id, path, lifetime_ms, password, max_uses: 0, details };
         self.make_link(request, Some(upload.unwrap_or_default())).await
     }
 
@@ -155,7 +159,13 @@ impl Session {
             true => Bytes::new(),
             false => password_hash(&self.operations.pepper(&view)?, &id, &password).to_vec().into(),
         };
+        let details = request.details.filter(|details| *details != v1::LinkDetails::default());
+        if details.is_some() {
+            require_level(&view, RELEASE_0_11)
+                .map_err(|error| error.context("a link with a label, title or name"))?;
+        }
         let link = v1::PutLink {
+            details: details.map(Box::new),
             link_id: request.link_id,
             bucket_id: bucket.bucket_id,
             key: split_path(&request.path)?.1.to_owned(),
@@ -201,7 +211,19 @@ impl Session {
             let rows = query::links_of(&view, PrincipalId::from_slice(&owner.principal_id)?)?;
             let links = rows.iter().map(|(id, row)| info(&view, *id, row, position));
             let longest = query::longest_link(&view, session.viewer()?)?;
+            let place = (!request.path.is_empty()).then(|| split_path(&request.path)).transpose()?;
+            let viewer = session.viewer()?;
+            let bucket = place
+                .as_ref()
+                .map(|(name, _)| query::bucket_seen(&view, viewer, name.as_str()))
+                .transpose()?;
+            let readers = match (&bucket, place) {
+                (Some(bucket), Some((_, key))) => query::upload_readers(&view, viewer, bucket, key)?,
+                _ => v1::UploadReaders::Unspecified,
+            };
             let new_links = Some(v1::NewLinkTerms {
+                policy: Some(query::link_policy(&view, bucket.as_ref())?),
+                upload_readers: readers.into(),
                 ends_with: query::link_binding(&view, &longest)?.into(),
                 latest_expiry_unix_ms: expiry(&longest, &query::clock(&view)?),
             });
@@ -211,6 +233,7 @@ impl Session {
     }
 
     pub async fn remove_link(&self, request: v1::RemoveLinkRequest) -> Result<v1::CommitPosition, DfsError> {
+        self.note_link(&request.link_id)?;
         let kind = Kind::RemoveLink(v1::RemoveLink { link_id: request.link_id });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })
@@ -231,7 +254,13 @@ impl Session {
                 let (bucket, folder) = split_path(&request.path)?;
                 query::folder_links(&view, viewer, bucket.as_str(), folder, request.with_files, after)?
             };
-            let links = page.links.iter().map(|(id, row)| info(&view, *id, row, position));
+            let links = page.links.into_iter().map(|(id, mut row)| {
+                // A label is its maker's own note.
+                if let Some(details) = row.details.as_mut().filter(|_| !viewer.acts_as(&row.principal_id)) {
+                    details.label.clear();
+                }
+                info(&view, id, &row, position)
+            });
             Ok(v1::ListFolderLinksResponse {
                 links: links.collect::<Result<_, _>>()?,
                 next_cursor: page.next.map(|id| id.to_vec().into()).unwrap_or_default(),
@@ -245,15 +274,20 @@ impl Session {
         &self,
         request: v1::EndFolderLinkRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
-        let view = self.local()?;
-        // The audit log names the folder.
-        if let Some(row) = query::link(&view, CredentialId::from_slice(&request.link_id)?)? {
-            let path = path_of(&view, &row)?;
-            self.noted.is_about(|| path);
-        }
+        self.note_link(&request.link_id)?;
         let kind = Kind::EndFolderLink(v1::EndFolderLink { link_id: request.link_id });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })
+    }
+
+    /// The audit log names what the link is for.
+    pub(super) fn note_link(&self, link_id: &[u8]) -> Result<(), DfsError> {
+        let view = self.local()?;
+        if let Some(row) = query::link(&view, CredentialId::from_slice(link_id)?)? {
+            let path = path_of(&view, &row)?;
+            self.noted.is_about(|| path);
+        }
+        Ok(())
     }
 
     /// Counts a download with the link that the caller shows.

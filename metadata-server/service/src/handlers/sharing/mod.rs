@@ -1,6 +1,7 @@
 //! What users give to anonymous readers: share links and published files.
 
 pub mod handed_out;
+mod link_settings;
 pub mod links;
 mod public_files;
 

@@ -8,9 +8,7 @@ use bytes::Bytes;
 use chunk_format::keys::Kek;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{
-    DEFAULT_INVITATION_MS, DEFAULT_KEEP_MS, MAX_BUCKET_NAME_BYTES, MIN_BUCKET_NAME_BYTES,
-};
+use dfs_types::limits::{DEFAULT_INVITATION_MS, HOME_KEEP_MS, MAX_BUCKET_NAME_BYTES, MIN_BUCKET_NAME_BYTES};
 use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, PrincipalId, RealmId, RequestId};
 use metadata_core::authz::has_expired;
 use metadata_core::kv::KvRead;
@@ -102,7 +100,7 @@ impl Session {
             name,
             policy: Some(policy::complete(None, &policy::DEFAULT)?),
             default_policy: true,
-            keep_ms: DEFAULT_KEEP_MS,
+            keep_ms: HOME_KEEP_MS,
             realm: v1::RealmKind::Private.into(),
             wrapped_kek: self.parts().keyring.wrap_bucket_kek(&id, &kek).into(),
             kek_generation: kek.generation,
