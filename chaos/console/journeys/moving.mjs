@@ -189,13 +189,23 @@ await journey({
     await submit(ann, "Copy anyway");
     await ended(ann, "1 file copied");
 
-    for (const name of ["Release", "Note"]) await api(ann, "Delete", { file: { path: `/team/Press/${name}.txt` } });
+    for (const name of ["Release", "Note"])
+      await api(ann, "Delete", { file: { path: `/team/Press/${name}.txt` }, keepShares: true });
     await visit(ann, "files/team/");
     await choose(ann, "Tax2", "Rename");
     await submit(ann, "Rename", { "New name": "Press" });
     await sees(ann, "Anyone with ann's link to team/Press");
     await submit(ann, "Cancel");
     assert.deepEqual(await names("/team/Press/"), []);
+
+    // Undo took the link of Press along, so the files stayed exposed under their old name.
+    await choose(ann, "Tax2", "Rename");
+    await submit(ann, "Rename", { "New name": "Press" });
+    await button(ann, "Rename anyway").click();
+    await ended(ann, "Renamed to Press", "Undo");
+    await ended(ann, "The link of ann to /team/Press/ has ended");
+    await link(ann, "Tax2").waitFor();
+    assert.deepEqual((await api(ann, "ListLinks", {})).links, []);
   },
 
   async "a delete spares a file that arrives while it asks"() {

@@ -170,6 +170,8 @@ await journey({
         await choose(bob, "moved", "Move");
         await submit(bob, "archive");
         await submit(bob, "Move here");
+        // The links of `renamed` have followed it there.
+        await button(bob, "Move anyway").click();
       },
       async deleted() {
         await choose(bob, "deleted", "Delete");

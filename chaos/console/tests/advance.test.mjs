@@ -69,6 +69,7 @@ const methods = {
     const renamed = below(from).map((path) => ({ key: rename(path, to + path.slice(from.length)).path }));
     return { files: renamed.length, renamed, position: String(++position) };
   },
+  ListFolderLinks: () => ({ links: [], nextCursor: "" }),
   EndFolderLinks({ path }) {
     unshared.push(path);
     return { ended: [{ path, user: "ann" }], endedGrants: [], kept: [], keptGrants: [], incomplete: null };

@@ -41,7 +41,12 @@ export async function treeBatch(item, { at, cursor }) {
   if (cursor === undefined && mayBeAtomic(item) && !(item.onTaken && (await hasFiles(to)))) {
     const file = (await firstPage(from)).entries[0]?.file;
     const witness = file && { key: file.path.slice(from.length), version: file.version, size: file.size };
-    return { chains: [[{ action: "folder", from, to, witness }]], problems: [], next: { at: at + 1 }, leaves };
+    return {
+      chains: [[{ action: "folder", from, to, witness, endsLinks: item.endsLinks }]],
+      problems: [],
+      next: { at: at + 1 },
+      leaves,
+    };
   }
   const { entries, nextCursor } = await list(from, { cursor, limit: BATCH_FILES });
   const files = entries.flatMap(({ file }) => file ?? []);

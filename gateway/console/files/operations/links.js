@@ -1,6 +1,6 @@
 // What becomes of links and grants when their files go. The server moves and ends those of feature level 11. Older ones name a
 // path, and would give the files of a later folder with that name, so the page ends them.
-import { call } from "../../lib/api.js";
+import { call, ignoring } from "../../lib/api.js";
 import { count, errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { forgetLinks } from "../../sharing/exposure.js";
@@ -23,6 +23,17 @@ export const endedTexts = ({ links, grants, more }) => [
   ...grants.map(({ name, path }) => `The access of ${name} to ${path} has ended.`),
   ...(more ? [`So have ${count(more)} more links or shares with people.`] : []),
 ];
+
+/** To this folder or to one below it, as far as the user may know. @param {string} path */
+export async function hasLinks(path) {
+  let cursor = "";
+  do {
+    const page = await call("ListFolderLinks", { path, cursor }).catch(ignoring("permission_denied", "unimplemented"));
+    if (page?.links.some(({ ended }) => !ended)) return true;
+    cursor = page?.nextCursor ?? "";
+  } while (cursor);
+  return false;
+}
 
 /** The warnings are about what still works, or may. @param {string} folder */
 export async function endSharing(folder) {

@@ -14,6 +14,8 @@
  * @property {{key: string, version: string, size: string}} [witness] A file in a `folder`. It shows later whether that has moved.
  * @property {boolean} [isFinal] The user cannot get back what it deletes or replaces.
  * @property {string} [made] Once it is done: the version that it has made.
+ * @property {boolean} [endsLinks] Of a `folder`: its links do not follow.
+ * @property {boolean} [wasLinked] Of a `folder`: its new name had links before. Undo must not take those to the old name.
  * @property {dfs.EndedShares} [ended] Once it is done: the links and grants that have ended with it.
  * @property {string[]} [keys] Once a `folder` is done: its files. They are only counted.
  */
@@ -33,6 +35,7 @@
  * @property {OnTaken} [onTaken] Present in a merge.
  * @property {Moment} [agreed] When the user was asked. What has come later is neither deleted nor replaced.
  * @property {boolean} [isFinal]
+ * @property {boolean} [endsLinks]
  */
 
 /**
@@ -84,8 +87,9 @@ export function transfer(verb, step) {
 }
 
 /** @param {Chain} chain Only the steps that were done. @returns {Item} */
-function inverse([{ action, from, version, size, to = from, over, made }, second]) {
-  if (action === "folder") return { tree: "move", from: to, to: from, onTaken: "skip" };
+function inverse([{ action, from, version, size, to = from, over, made, wasLinked }, second]) {
+  if (action === "folder")
+    return { tree: "move", from: to, to: from, onTaken: "skip", ...(wasLinked && { endsLinks: true }) };
   if (action === "delete") return { steps: [{ action: "copy", from, version, size, to: from }] };
   const hasLeft = action === "rename" || Boolean(second);
   const back = { from: to, version: made, size, to: from };

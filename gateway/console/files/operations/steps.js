@@ -1,6 +1,7 @@
 // Carries out one step, and finds out whether a step whose response was lost has happened.
 import { ApiError, call, hasCode } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
+import { hasLinks } from "./links.js";
 import { firstPage, liveFile } from "./lookup.js";
 
 /** @import { Step } from "./plan.js" */
@@ -42,7 +43,12 @@ export async function perform(step, before) {
       return version;
     }
     case "folder": {
-      const { files, renamed, position, endedShares } = await call("RenamePrefix", { from, to, keepLinks: true });
+      step.wasLinked ??= await hasLinks(/** @type {string} */ (to));
+      const { files, renamed, position, endedShares } = await call("RenamePrefix", {
+        from,
+        to,
+        keepLinks: !step.endsLinks,
+      });
       step.ended = endedShares;
       step.keys = renamed.length ? renamed.map(({ key }) => key) : Array(files).fill("");
       return position;
