@@ -9,7 +9,7 @@ use crate::rows::buckets::Buckets;
 use crate::rows::folder_grants::FolderGrants;
 use crate::rows::heads::Heads;
 use crate::rows::links::Links;
-use crate::rows::shares::{EmptiedFolders, FolderMoves, LinksByKey, SharedFolders, Terminated};
+use crate::rows::shares::{EmptiedFolders, FormerNames, LinksByKey, SharedFolders, Terminated};
 use crate::rules::bound_links;
 
 pub(super) fn check(kv: &dyn KvRead) -> Found {
@@ -47,7 +47,7 @@ pub(super) fn check(kv: &dyn KvRead) -> Found {
     for (folder, ()) in all::<EmptiedFolders>(kv)? {
         hold(shared.contains(&folder), || format!("{folder:?} is searched, and not shared"))?;
     }
-    for ((bucket, _), _) in all::<FolderMoves>(kv)? {
+    for ((bucket, _), _) in all::<FormerNames>(kv)? {
         hold(one::<Buckets>(kv, &bucket)?.is_some(), || format!("a rename in {bucket}, which is gone"))?;
     }
     Ok(())

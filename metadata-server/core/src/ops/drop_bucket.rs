@@ -21,7 +21,7 @@ use crate::rows::published::PublicationsByKey;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check};
 use crate::rules::{
-    access_lists, bound_links, buckets, features, folder_moves, lower, permissions, usage, versions,
+    access_lists, bound_links, buckets, features, folder_shares, lower, permissions, usage, versions,
 };
 
 pub(super) fn check(c: &v1::DropBucket) -> Check {
@@ -66,7 +66,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     }
     permissions::drop_bucket(ctx, id)?;
     bound_links::drop_bucket(ctx, id)?;
-    folder_moves::drop_bucket(ctx, id)?;
+    folder_shares::drop_bucket(ctx, id)?;
     access_lists::drop_bucket(ctx, id, &bucket)?;
     lower(&mut ctx.count().buckets, 1);
     if ctx.feature_level()? >= features::RELEASE_0_3 {

@@ -2,7 +2,7 @@
 //!
 //! The bounds limit the pause of apply and the size of the feed's entry. Callers move a folder that exceeds them file by file.
 //! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along, and so can
-//! its links (`rules/folder_moves.rs`).
+//! its links (`rules/folder_shares.rs`).
 
 use std::collections::BTreeSet;
 
@@ -19,7 +19,7 @@ use crate::rows::heads::Heads;
 use crate::rows::published::PublicationsByKey;
 use crate::rows::{self, Pair, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets, folder_grants, folder_moves};
+use crate::rules::{access_lists, buckets, folder_grants, folder_shares};
 
 const HEADS_PER_SCAN: usize = 256;
 
@@ -102,7 +102,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
         })?;
     }
     // Only now, because the caller may have needed them for the files.
-    folder_moves::move_shares(ctx, (bucket_id, &bucket), (&c.from, &c.to), c.keep_links)?;
+    folder_shares::move_shares(ctx, (bucket_id, &bucket), (&c.from, &c.to), c.keep_links)?;
     Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
 }
 

@@ -9,7 +9,7 @@ use super::lifecycle_tests::pass;
 use super::share_testing::{Team, ended};
 use crate::authz::{Action, Actions};
 use crate::query;
-use crate::rules::folder_moves;
+use crate::rules::folder_shares;
 use crate::testing::*;
 
 const BOTH: [Versioning; 2] = [Versioning::Off, Versioning::On];
@@ -291,5 +291,5 @@ fn below_level_11_nothing_new_is_written() {
     let file = FileId::from_slice(&first.file_id).unwrap();
     let old = query::system::version(&team.world.kv, file, first.version).unwrap().unwrap();
     assert_eq!(old.replaced_position, 0);
-    assert_eq!(folder_moves::noted(&team.world.kv, team.bucket_id()).unwrap(), []);
+    assert_eq!(folder_shares::noted(&team.world.kv, team.bucket_id()).unwrap(), []);
 }

@@ -6,7 +6,7 @@ use dfs_types::DfsError;
 use super::Listing;
 use crate::authz::{AccessRequest, Authorized, Horizon, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
-use crate::rules::folder_moves;
+use crate::rules::folder_shares;
 
 const MAX_FORMER_NAMES: usize = 16;
 
@@ -17,12 +17,12 @@ impl Authorized<Listing> {
         &self,
         kv: &dyn KvRead,
         viewer: &Viewer,
-    ) -> Result<Vec<v1::FolderMoveRow>, DfsError> {
-        let (mut name, mut found) = (self.prefix.clone(), Vec::<v1::FolderMoveRow>::new());
+    ) -> Result<Vec<v1::FormerNameRow>, DfsError> {
+        let (mut name, mut found) = (self.prefix.clone(), Vec::<v1::FormerNameRow>::new());
         if !name.ends_with('/') {
             return Ok(found);
         }
-        for (_, rename) in folder_moves::noted(kv, self.bucket_id)? {
+        for (_, rename) in folder_shares::noted(kv, self.bucket_id)? {
             // What had the name before that was another folder.
             if name.starts_with(&rename.from) || found.len() == MAX_FORMER_NAMES {
                 break;
@@ -35,7 +35,7 @@ impl Authorized<Listing> {
                 && authorize(kv, viewer, AccessRequest::Target(target, called))?.is_allowed()
                 && Horizon::of(kv, viewer, target, called)?.shows(rename.position)
             {
-                found.push(v1::FolderMoveRow { from: name.clone(), ..rename });
+                found.push(v1::FormerNameRow { from: name.clone(), ..rename });
             }
         }
         Ok(found)

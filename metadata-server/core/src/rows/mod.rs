@@ -161,7 +161,7 @@ kinds! {
     LinkByKey = 0xe8,
     SharedFolder = 0xe9,
     EmptiedFolder = 0xea,
-    FolderMove = 0xeb,
+    FormerName = 0xeb,
 }
 
 impl Kind {

@@ -20,7 +20,7 @@ row!(
     EmptiedFolders: EmptiedFolder, FolderKey => ());
 row!(
     /// (bucket, number of the rename).
-    FolderMoves: FolderMove, (BucketId, Newest) => v1::FolderMoveRow);
+    FormerNames: FormerName, (BucketId, Newest) => v1::FormerNameRow);
 
 /// A key in the middle of a row's key. It ends with a zero byte, which no key has.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,9 +60,9 @@ mod tests {
             "010a03612f6210021801",
         );
         golden::<EmptiedFolders>((bucket, folder), (), "ea01010101010101010101010101010101612f", "01");
-        golden::<FolderMoves>(
+        golden::<FormerNames>(
             (bucket, Newest(1)),
-            v1::FolderMoveRow { from: "a/".into(), to: "b/".into(), position: 3, ..Default::default() },
+            v1::FormerNameRow { from: "a/".into(), to: "b/".into(), position: 3, ..Default::default() },
             "eb01010101010101010101010101010101fffffffffffffffe",
             "010a02612f1202622f1803",
         );

@@ -18,7 +18,7 @@ pub(crate) mod features;
 pub(crate) mod feed;
 mod feed_events;
 pub(crate) mod folder_grants;
-pub(crate) mod folder_moves;
+pub(crate) mod folder_shares;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
 pub(crate) mod identities;

@@ -9,7 +9,7 @@ use crate::kv::KvRead;
 use crate::ops::ctx::Ctx;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
-use crate::rows::shares::FolderMoves;
+use crate::rows::shares::FormerNames;
 use crate::rows::versions::Newest;
 use crate::rows::{self, Pair, RowError, Tail};
 
@@ -59,29 +59,29 @@ fn has_history(kv: &dyn KvRead, bucket: BucketId, prefix: &str) -> Result<bool, 
 }
 
 fn note(ctx: &mut Ctx<'_>, bucket: BucketId, from: &str, to: &str) -> Result<(), RowError> {
-    let number = rows::first::<FolderMoves>(ctx.kv(), &bucket)?.map_or(0, |((_, Newest(last)), _)| last + 1);
-    let row = v1::FolderMoveRow {
+    let number = rows::first::<FormerNames>(ctx.kv(), &bucket)?.map_or(0, |((_, Newest(last)), _)| last + 1);
+    let row = v1::FormerNameRow {
         from: from.to_owned(),
         to: to.to_owned(),
         position: ctx.position,
         unix_ms: ctx.unix_ms,
         moved_by: ctx.caller.to_vec().into(),
     };
-    ctx.put::<FolderMoves>(&(bucket, Newest(number)), &row);
+    ctx.put::<FormerNames>(&(bucket, Newest(number)), &row);
     if let Some(oldest) = number.checked_sub(MAX_NOTED as u64) {
-        ctx.delete::<FolderMoves>(&(bucket, Newest(oldest)));
+        ctx.delete::<FormerNames>(&(bucket, Newest(oldest)));
     }
     Ok(())
 }
 
 /// Newest first.
-pub(crate) fn noted(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<Pair<FolderMoves>>, RowError> {
-    rows::scan::<FolderMoves>(kv, &bucket, None, MAX_NOTED)
+pub(crate) fn noted(kv: &dyn KvRead, bucket: BucketId) -> Result<Vec<Pair<FormerNames>>, RowError> {
+    rows::scan::<FormerNames>(kv, &bucket, None, MAX_NOTED)
 }
 
 pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {
     for (key, _) in noted(ctx.kv(), bucket)? {
-        ctx.delete::<FolderMoves>(&key);
+        ctx.delete::<FormerNames>(&key);
     }
     Ok(())
 }
