@@ -88,8 +88,11 @@ const holdAfter = (page, part, count) =>
   );
 const isHeld = (page) => page.waitForFunction(() => window.held > 0);
 
-/** Begins a rename that must go file by file: a grant to edit may not land on the trash of Archive. */
+/** Begins a rename that must go file by file, as a large one does below feature level 11. */
 async function renameScansHalfway() {
+  const json = { code: "failed_precondition", detail: "it cannot move in one step" };
+  for (const method of ["RenamePrefix", "MoveFolder"])
+    await ann.route(`**/api/${method}`, (route) => route.fulfill({ status: 409, json }), { times: 1 });
   await api(ann, "ShareFolder", { path: "/team/Scans/", with: "carla", actions: 79 });
   await shareLink(ann, "/team/Scans/");
   await visit(ann, "files/team/Inbox/");
@@ -187,13 +190,23 @@ await journey({
     await submit(ann, "Copy anyway");
     await ended(ann, "1 file copied");
 
-    for (const name of ["Release", "Note"]) await api(ann, "Delete", { file: { path: `/team/Press/${name}.txt` } });
+    for (const name of ["Release", "Note"])
+      await api(ann, "Delete", { file: { path: `/team/Press/${name}.txt` }, keepShares: true });
     await visit(ann, "files/team/");
     await choose(ann, "Tax2", "Rename");
     await submit(ann, "Rename", { "New name": "Press" });
     await sees(ann, "Anyone with ann's link to team/Press");
     await submit(ann, "Cancel");
     assert.deepEqual(await names("/team/Press/"), []);
+
+    // Undo took the link of Press along, so the files stayed exposed under their old name.
+    await choose(ann, "Tax2", "Rename");
+    await submit(ann, "Rename", { "New name": "Press" });
+    await button(ann, "Rename anyway").click();
+    await ended(ann, "Renamed to Press", "Undo");
+    await ended(ann, "The link of ann to /team/Press/ has ended");
+    await link(ann, "Tax2").waitFor();
+    assert.deepEqual((await api(ann, "ListLinks", {})).links, []);
   },
 
   async "a delete spares a file that arrives while it asks"() {

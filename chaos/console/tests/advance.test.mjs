@@ -80,9 +80,10 @@ const methods = {
     const error = ended && next ? { message: "you may not" } : null;
     return { ended, error, files: String(below(to).length), position: String(++position) };
   },
+  ListFolderLinks: () => ({ links: [], nextCursor: "" }),
   EndFolderLinks({ path }) {
     unshared.push(path);
-    return { ended: 1, endedGrants: 0, kept: [], keptGrants: [], incomplete: null };
+    return { ended: [{ path, user: "ann" }], endedGrants: [], kept: [], keptGrants: [], incomplete: null };
   },
   RestorePath: () => ({ restored: 1, deleted: 0, failed: [], nextCursor: "" }),
 };

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::{ChunkId, ChunkKey, DfsError, DfsPath, ErrorCode};
 use futures::Stream;
 
-use crate::options::{Condition, CopyOptions, FileRef, ListPage, Listing};
+use crate::options::{Condition, CopyOptions, FileRef, ListPage, Listing, RenameOptions};
 use crate::{Client, Result};
 
 impl Client {
@@ -211,7 +211,7 @@ impl Client {
     /// content as a new version, unless `condition` forbids it. So it is too in a bucket with versioning, where all versions
     /// stay under their key, and where a bucket policy protects them.
     pub async fn rename(&self, from: &str, to: &str, condition: Condition) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, None, &BTreeMap::new()).await
+        self.rename_with(from, to, condition, RenameOptions::default()).await
     }
 
     /// The same for a temporary file that has the new content of `to`, which keeps its type, tags and ACL ([`v1::Edit`]). Those of
@@ -225,7 +225,19 @@ impl Client {
         edit: v1::Edit,
         attributes: &BTreeMap<String, String>,
     ) -> Result<v1::FileInfo> {
-        self.rename_file(from, to, condition, Some(edit), attributes).await
+        let options = RenameOptions { keep_shares: true, ..Default::default() };
+        self.rename_file(from, to, condition, options, Some((edit, attributes))).await
+    }
+
+    /// The same with options. `ended_shares` of the result names the links and grants that the rename has ended.
+    pub async fn rename_with(
+        &self,
+        from: &str,
+        to: &str,
+        condition: Condition,
+        options: RenameOptions,
+    ) -> Result<v1::FileInfo> {
+        self.rename_file(from, to, condition, options, None).await
     }
 
     async fn rename_file(
@@ -233,8 +245,8 @@ impl Client {
         from: &str,
         to: &str,
         condition: Condition,
-        edit: Option<v1::Edit>,
-        attributes: &BTreeMap<String, String>,
+        options: RenameOptions,
+        edit: Option<(v1::Edit, &BTreeMap<String, String>)>,
     ) -> Result<v1::FileInfo> {
         let (from, to): (DfsPath, DfsPath) = (from.parse()?, to.parse()?);
         let build = |mutation| v1::RenameRequest {
@@ -243,8 +255,10 @@ impl Client {
             to: to.to_string(),
             if_version: condition.if_version,
             if_to_version: condition.if_to_version,
-            edit: edit.clone(),
-            attributes: attributes.clone().into_iter().collect(),
+            edit: edit.as_ref().map(|(edit, _)| edit.clone()),
+            attributes: edit.iter().flat_map(|(_, attributes)| BTreeMap::clone(attributes)).collect(),
+            keep_links: options.keep_links,
+            keep_shares: options.keep_shares,
         };
         self.change(build).await
     }

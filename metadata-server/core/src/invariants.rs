@@ -8,6 +8,7 @@ mod folder_moves;
 mod identities;
 mod published;
 mod shared_bytes;
+mod shares;
 mod stripes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,6 +78,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     folder_grants::check(kv)?;
     folder_moves::check(kv)?;
     file_locks::check(kv)?;
+    shares::check(kv)?;
     shared_bytes::check(kv)?;
     names(kv, &counters)?;
     published::published(kv)?;

@@ -99,7 +99,7 @@ async fn the_leader_moves_a_folder_file_by_file_under_a_policy_on_tags() {
 
     for (from, to, files, error) in [("d", "e", 2, None), ("s", "t", 1, Some(ErrorCode::PermissionDenied))] {
         let (from, to) = (format!("/data/{from}"), format!("/data/{to}"));
-        let begin = v1::MoveFolderRequest { mutation: mutation(), from, to, replace_empty: false };
+        let begin = v1::MoveFolderRequest { mutation: mutation(), from, to, ..Default::default() };
         let move_id = admin.move_folder(begin.clone()).await.unwrap().into_inner().move_id;
         assert_eq!(admin.move_folder(begin).await.unwrap().into_inner().move_id, move_id, "a retry");
         let ended = eventually("the end of the move", || async {

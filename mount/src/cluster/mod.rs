@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use dfs_client::{
     ChunkCache, Client, Condition, CopyOptions, DfsError, DfsPath, ErrorCode, FileId, FileRef, Listing,
-    Memory, MovedFolder, Progress, PutOptions, RenamedPrefix, v1,
+    Memory, MovedFolder, Progress, PutOptions, RenameOptions, RenamedPrefix, v1,
 };
 
 use self::content::ClusterContent;
@@ -52,6 +52,9 @@ impl Cluster {
         format!("/{}/{}{key}", self.bucket, self.prefix)
     }
 }
+
+/// A directory outlasts its last file.
+const RENAME: RenameOptions = RenameOptions { keep_links: false, keep_shares: true };
 
 #[async_trait]
 impl Store for Cluster {
@@ -118,8 +121,13 @@ impl Store for Cluster {
                 Ok(Committed { file_id: set.file_id.to_vec(), version: set.version, ..at(set.position) })
             }
             Mutation::Delete { key, if_version } => {
-                let condition = Condition { if_version: Some(if_version), ..Condition::default() };
-                Ok(at(client.delete(self.path(key), condition, false).await?.position))
+                // A directory outlasts its last file, and its shares end with `rmdir`.
+                let request = v1::DeleteRequest {
+                    if_version: Some(if_version),
+                    keep_shares: true,
+                    ..Default::default()
+                };
+                Ok(at(client.delete_as(self.path(key), request).await?.position))
             }
             Mutation::Drop { object } => {
                 Ok(at(client.delete(reference_to(object)?, Condition::default(), false).await?.position))
@@ -129,7 +137,7 @@ impl Store for Cluster {
                     Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
                 let (from, to) = (self.path(from), self.path(to));
                 let Some(save) = save else {
-                    return client.rename(&from, &to, condition).await.map(committed_as);
+                    return client.rename_with(&from, &to, condition, RENAME).await.map(committed_as);
                 };
                 let edit = edit_of(EditMark { writer_id: save.writer_id, keeps_attributes: false });
                 let info = client.rename_as_edit(&from, &to, condition, edit, save.attributes).await?;
@@ -138,13 +146,16 @@ impl Store for Cluster {
                 Ok(Committed { labels, ..committed_as(info) })
             }
             Mutation::RenameFolder { from, to } => {
-                match client.rename_prefix(&self.path(from), &self.path(to)).await? {
+                match client.rename_prefix_with(&self.path(from), &self.path(to), RENAME).await? {
                     RenamedPrefix::Moved(moved) => Ok(at(moved.position)),
                     RenamedPrefix::NotAtomic(reason) => Err(DfsError::new(ErrorCode::Unimplemented, reason)),
                 }
             }
             Mutation::MoveFolder { from, to } => {
-                match client.move_folder(&self.path(from), &self.path(to), &Progress::default()).await? {
+                match client
+                    .move_folder(&self.path(from), &self.path(to), RENAME, &Progress::default())
+                    .await?
+                {
                     MovedFolder::Atomic(moved) => Ok(at(moved.position)),
                     MovedFolder::Paged(moved) => Ok(at(moved.position)),
                     MovedFolder::Stopped(moved, cause) => Err(stopped(moved.files, &cause)),

@@ -1,6 +1,7 @@
 // Renames a folder: in one step if it fits, and otherwise the cluster moves it in pages, also when this tab is closed.
 import { ApiError, call, hasCode } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
+import { hasLinks } from "./links.js";
 
 /** @import { Step } from "./plan.js" */
 
@@ -8,10 +9,13 @@ const POLL_MS = 300;
 
 /** Returns its position. @param {Step} step @param {() => Promise<unknown>} save Writes the journal. @returns {Promise<string>} */
 export async function moveFolder(step, save) {
-  const { from, to } = step;
+  const { from, to = from } = step;
+  const keepLinks = !step.endsLinks;
+  step.wasLinked ??= await hasLinks(to);
   if (!step.moveId) {
     try {
-      const { files, renamed, position } = await call("RenamePrefix", { from, to });
+      const { files, renamed, position, endedShares } = await call("RenamePrefix", { from, to, keepLinks });
+      step.ended = endedShares;
       step.keys = renamed.length ? renamed.map(({ key }) => key) : Array(files).fill("");
       return position;
     } catch (error) {
@@ -19,10 +23,11 @@ export async function moveFolder(step, save) {
     }
     step.isPaged = true;
     await save();
-    step.moveId = (await call("MoveFolder", { from, to })).moveId;
+    step.moveId = (await call("MoveFolder", { from, to, keepLinks })).moveId;
     await save();
   }
-  const { files, error, position } = await endOfMove(step);
+  const { files, error, position, endedShares } = await endOfMove(step);
+  step.ended = endedShares;
   if (error) {
     const moved = Number(files) ? `It has stopped after ${plural(Number(files), "file")}` : "Nothing has moved";
     throw new ApiError("failed_precondition", `${moved}: ${error.message}`);

@@ -17,7 +17,7 @@ use crate::rows::folder_moves::FolderMoves;
 use crate::rules::folder_moves::{self, LivePage, live_page};
 use crate::rules::forms::{self, Check};
 use crate::rules::moved_grants::GrantChanges;
-use crate::rules::{access_lists, buckets, usage, versioning};
+use crate::rules::{access_lists, buckets, folder_shares, usage, versioning};
 
 /// So that the longest old and new keys fit into one entry of the change feed.
 const FILES_PER_PAGE: usize = MAX_RENAMED_KEY_BYTES / (2 * MAX_KEY_BYTES);
@@ -52,6 +52,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::AdvanceFolderMove) -> OpResult {
         from: row.from.clone(),
         to: row.to.clone(),
         replace_empty: row.replace_empty,
+        keep_links: row.keep_links,
+        keep_shares: row.keep_shares,
     };
     let mut step = Move { bucket_id, bucket: &bucket, rename, row };
     match step.row.phase() {
@@ -152,7 +154,20 @@ impl Move<'_> {
         };
         let renames: Vec<_> = page.files.into_iter().map(rename).collect();
         rename_prefix::rename_all(ctx, &renames)?;
+        let folders = (self.row.from.as_str(), self.row.to.as_str());
+        if self.bucket.has_bound_shares {
+            folder_shares::move_links(
+                ctx,
+                (self.bucket_id, self.bucket),
+                folders,
+                self.row.keep_links,
+                reached,
+            )?;
+        }
         grants.write(ctx)?;
+        if self.row.files == 0 && !renames.is_empty() {
+            folder_shares::note(ctx, self.bucket_id, folders.0, folders.1)?;
+        }
         self.row.files += renames.len() as u64;
         if let Some(last) = last {
             self.row.last_moved = last;

@@ -12,8 +12,8 @@ use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
-    features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases, opened_versions,
-    requests, usage, wrapped_keys,
+    ended_shares, features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases,
+    opened_versions, requests, shares, usage, wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -190,9 +190,12 @@ fn attempt(
     }
     let applied = applied.and_then(|result| {
         file_locks::end_deleted(&mut ctx, tx)?;
+        shares::settle(&mut ctx, kind)?;
         usage::settle(&mut ctx)?;
         feed::record(&mut ctx, tx, kind, &result)?;
-        Ok(result)
+        let ended_shares = ended_shares::take(&mut ctx);
+        let ended_shares = folder_moves::keep_ended(&mut ctx, kind, ended_shares)?;
+        Ok(v1::CommandResult { ended_shares, ..result })
     });
     let (mut writes, mut result) = match applied {
         Ok(result) => (ctx.finish(), result),

@@ -119,7 +119,7 @@ fn a_lock_follows_its_file_and_ends_with_it() {
         bucket_id: photos.clone(),
         from: "d/".into(),
         to: "e/".into(),
-        replace_empty: false,
+        ..Default::default()
     };
     world.ok(ann, Kind::RenamePrefix(folder));
     assert!(one.locks(world, 1, "a", Exclusive), "a late name still means the renamed file");

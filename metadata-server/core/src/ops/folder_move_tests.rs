@@ -26,7 +26,7 @@ const FILES: usize = 300;
 
 pub(super) fn move_folder(bucket: &[u8], from: &str, to: &str) -> Kind {
     let (bucket_id, from, to) = (bucket.to_vec().into(), from.into(), to.into());
-    Kind::MoveFolder(v1::MoveFolder { bucket_id, from, to, replace_empty: true })
+    Kind::MoveFolder(v1::MoveFolder { bucket_id, from, to, replace_empty: true, ..Default::default() })
 }
 
 /// `d/0/000` to `d/2/299`: a hundred in each subfolder.
@@ -52,7 +52,12 @@ pub(super) fn advance(world: &mut World) -> bool {
     let Some(((bucket, move_id), row)) = system::next_move(&world.kv, None).unwrap() else { return false };
     let compared_key = system::next_to_move(&world.kv, bucket, &row).unwrap().unwrap_or_default();
     let bucket_id: bytes::Bytes = bucket.to_vec().into();
-    let page = v1::AdvanceFolderMove { bucket_id: bucket_id.clone(), move_id, compared_key };
+    let page = v1::AdvanceFolderMove {
+        bucket_id: bucket_id.clone(),
+        move_id,
+        compared_key,
+        keep_shares: row.keep_shares,
+    };
     let caller = PrincipalId::from_slice(&row.principal_id).unwrap();
     if let error @ Some(_) = world.run(caller, Kind::AdvanceFolderMove(page)).error {
         world.ok(CLUSTER, Kind::StopFolderMove(v1::StopFolderMove { bucket_id, move_id, error }));

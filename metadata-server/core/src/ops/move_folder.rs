@@ -9,12 +9,14 @@ use super::ctx::{Ctx, OpResult};
 use super::rename_prefix;
 use crate::authz::S3Action;
 use crate::rights::Operation;
+use crate::rows::shares::SharedFolders;
+use crate::rows::{self, Tail};
 use crate::rules::forms::Check;
 use crate::rules::{buckets, folder_moves};
 
 fn as_rename(c: &v1::MoveFolder) -> v1::RenamePrefix {
-    let v1::MoveFolder { bucket_id, from, to, replace_empty } = c.clone();
-    v1::RenamePrefix { bucket_id, from, to, replace_empty }
+    let v1::MoveFolder { bucket_id, from, to, replace_empty, keep_links, keep_shares } = c.clone();
+    v1::RenamePrefix { bucket_id, from, to, replace_empty, keep_links, keep_shares }
 }
 
 pub(super) fn check(c: &v1::MoveFolder) -> Check {
@@ -44,6 +46,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::MoveFolder) -> OpResult {
         from: c.from.clone(),
         to: c.to.clone(),
         replace_empty: c.replace_empty,
+        keep_links: c.keep_links,
+        keep_shares: c.keep_shares,
+        enters_shares: rows::first::<SharedFolders>(ctx.kv(), &(bucket_id, Tail(c.to.clone())))?.is_some(),
         principal_id: ctx.caller.to_vec().into(),
         credential_id: ctx.credential().unwrap_or_default().to_vec().into(),
         facts: Some(facts),

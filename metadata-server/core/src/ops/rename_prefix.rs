@@ -1,7 +1,8 @@
 //! RenamePrefix: renames all files of a folder in one command, each as `rename_file.rs` does. If one cannot move, none does.
 //!
 //! The bounds limit the pause of apply and the size of the feed's entry. A folder that exceeds them moves in pages (`move_folder.rs`).
-//! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along.
+//! Files in the trash stay under their old names. The grants of the folder, and of those below it, move along, and so can
+//! its links (`rules/folder_shares.rs`).
 
 use std::collections::BTreeSet;
 
@@ -17,7 +18,7 @@ use crate::rows::heads::Heads;
 use crate::rows::published::PublicationsByKey;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, buckets, folder_grants, moved_grants};
+use crate::rules::{access_lists, buckets, folder_grants, folder_shares, moved_grants};
 
 const HEADS_PER_SCAN: usize = 256;
 
@@ -81,16 +82,18 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RenamePrefix) -> OpResult {
 
     rename_all(ctx, &renames)?;
     // Only now, because the caller may have needed them for the files.
-    for grant in grants {
-        let ((_, _, Tail(folder)), _) = &grant;
-        let prefix = new_name(c, folder);
-        folder_grants::rename(ctx, grant, prefix)?;
-    }
+    folder_shares::move_shares(ctx, (bucket_id, &bucket), (&c.from, &c.to), c.keep_links)?;
     Ok(v1::CommandResult { count: renames.len() as u64, ..Default::default() })
 }
 
 pub(super) fn rename_of(c: &v1::RenamePrefix, from: String) -> v1::RenameFile {
-    v1::RenameFile { bucket_id: c.bucket_id.clone(), to: new_name(c, &from), from, ..Default::default() }
+    v1::RenameFile {
+        bucket_id: c.bucket_id.clone(),
+        to: new_name(c, &from),
+        from,
+        keep_links: c.keep_links,
+        ..Default::default()
+    }
 }
 
 pub(super) fn rename_all(ctx: &mut Ctx<'_>, renames: &[v1::RenameFile]) -> Result<(), Fault> {

@@ -44,6 +44,7 @@ pub fn folder_move(
         files: row.files,
         total_files: row.total_files,
         error: row.error,
+        ended_shares: row.ended_shares,
         position: super::applied(kv)?.0,
     })
 }

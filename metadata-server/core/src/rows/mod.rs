@@ -49,6 +49,7 @@ pub mod recodings;
 pub mod recovery;
 pub mod requests;
 pub mod revoked_certificates;
+pub mod shares;
 pub mod signing_keys;
 pub mod trash;
 pub mod uploads;
@@ -165,6 +166,10 @@ kinds! {
     LockUsage = 0xe3,
     FolderMove = 0xe4,
     RunningMoves = 0xe5,
+    LinkByKey = 0xe8,
+    SharedFolder = 0xe9,
+    EmptiedFolder = 0xea,
+    FormerName = 0xeb,
 }
 
 impl Kind {

@@ -10,7 +10,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_RUNNING_MOVES};
 use dfs_types::{BucketId, DfsError, ErrorCode};
 
-use super::feed;
+use super::{ended_shares, feed};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::folder_moves::{FolderMoves, MoveKey, RunningMoves};
@@ -94,19 +94,36 @@ pub(crate) fn end(
         true => ctx.delete::<RunningMoves>(&key.0),
         false => ctx.put::<RunningMoves>(&key.0, &list),
     }
-    let v1::FolderMoveRow { principal_id, credential_id, files, total_files, .. } = row;
+    let v1::FolderMoveRow { principal_id, credential_id, files, total_files, ended_shares, .. } = row;
     let phase = MovePhase::Ended.into();
     let ended = v1::FolderMoveRow {
         principal_id,
         credential_id,
         files,
         total_files,
+        ended_shares,
         phase,
         error,
         ..Default::default()
     };
     ctx.put::<FolderMoves>(key, &ended);
     Ok(())
+}
+
+/// The shares that a page has ended go into the row of its move, where the caller finds them. Those of other commands are given back.
+pub(crate) fn keep_ended(
+    ctx: &mut Ctx<'_>,
+    kind: &Kind,
+    ended: Option<Box<v1::EndedShares>>,
+) -> Result<Option<Box<v1::EndedShares>>, Fault> {
+    let Kind::AdvanceFolderMove(c) = kind else { return Ok(ended) };
+    if let Some(ended) = ended {
+        let key = (BucketId::from_slice(&c.bucket_id)?, c.move_id);
+        let mut row = ctx.must_get::<FolderMoves>(&key)?;
+        ended_shares::append(row.ended_shares.get_or_insert_default(), *ended);
+        ctx.put::<FolderMoves>(&key, &row);
+    }
+    Ok(None)
 }
 
 pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), RowError> {

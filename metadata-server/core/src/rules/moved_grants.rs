@@ -7,7 +7,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_FOLDER_GRANTS;
 use dfs_types::{Action, Actions, BucketId};
 
-use super::{folder_grants, folder_moves, forms};
+use super::{folder_grants, folder_moves, folder_shares, forms};
 use crate::authz::{AccessRequest, Target, folders};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::folder_grants::{FolderGrants, FolderGrantsBySubject, GrantKey};
@@ -32,7 +32,8 @@ pub(crate) fn obstacle(
     if !may_carry(ctx, Target::file(bucket, new), actions)? {
         return Ok(Some("a grant of the folder would give more under the new name than you may do there"));
     }
-    if actions.sees_versions() && has_trash(ctx, *bucket_id, new)? {
+    // A bound grant hides them.
+    if row.since == 0 && actions.sees_versions() && has_trash(ctx, *bucket_id, new)? {
         return Ok(Some("a grant to edit would show the files that were deleted under the new name"));
     }
     Ok(None)
@@ -80,7 +81,7 @@ impl GrantChanges {
         for (grant, new) in self.given {
             let is_passed = self.passed.iter().any(|((key, _), _)| *key == grant.0);
             let keeps_old = !is_passed && has_room(ctx, &grant)?;
-            folder_grants::rename(ctx, grant.clone(), new)?;
+            folder_shares::move_grant(ctx, grant.clone(), new)?;
             if keeps_old {
                 folder_grants::put(ctx, &grant.0, &grant.1);
             }

@@ -55,7 +55,12 @@ impl FolderMover {
             compared_key = key;
         }
         drop(view);
-        let command = v1::AdvanceFolderMove { bucket_id: bucket_id.to_vec().into(), move_id, compared_key };
+        let command = v1::AdvanceFolderMove {
+            bucket_id: bucket_id.to_vec().into(),
+            move_id,
+            compared_key,
+            keep_shares: row.keep_shares,
+        };
         session
             .propose(&Some(self.operations.new_mutation()), Kind::AdvanceFolderMove(command))
             .await

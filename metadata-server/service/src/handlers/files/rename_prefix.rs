@@ -26,6 +26,8 @@ impl Session {
             from: from.key.to_string(),
             to: to.key.to_string(),
             replace_empty: request.replace_empty,
+            keep_links: request.keep_links,
+            keep_shares: request.keep_shares,
         });
         let result = self.propose(&request.mutation, kind).await?;
         // The folder has moved, so the call must not fail any more.
@@ -35,6 +37,7 @@ impl Session {
             files: result.count as u32,
             renamed: renamed.unwrap_or_default(),
             position: result.position,
+            ended_shares: result.ended_shares.map(|ended| *ended),
         })
     }
 
@@ -47,6 +50,8 @@ impl Session {
         let (bucket, view) = self.file_to_write(&to, Action::Write).await?;
         require_level(&view, RELEASE_0_11).map_err(|error| error.context("renaming a folder in pages"))?;
         let kind = Kind::MoveFolder(v1::MoveFolder {
+            keep_links: request.keep_links,
+            keep_shares: request.keep_shares,
             bucket_id: bucket.bucket_id,
             from: from.key.to_string(),
             to: to.key.to_string(),
