@@ -66,7 +66,29 @@ fn sync(context: &Context) -> Result<()> {
     edits_in_the_destination(&shell)?;
     guards(&shell)?;
     empty_names(&shell)?;
+    a_replaced_folder_stays_shared(&shell)?;
     without_a_hash(&shell)
+}
+
+/// Both commands deleted first, and the folder lost its grants while it was empty.
+fn a_replaced_folder_stays_shared(shell: &Shell) -> Result<()> {
+    let grants =
+        || Ok::<_, anyhow::Error>(shell.json("share grants dfs://site/")?["grants"].as_array().map(Vec::len));
+    shell.text("bucket create site --keep 1d")?;
+    shell.text("user add visitor --key-file visitor.key")?;
+    shell.write("site/old", "old")?;
+    shell.text("sync site dfs://site/www")?;
+    shell.text("share grant dfs://site/www/ visitor --read")?;
+    let before = shell.moment()?;
+    fs::rename(shell.path("site/old"), shell.path("site/new"))?;
+    shell.does("sync site dfs://site/www --delete --force", &["copy new", "delete old"])?;
+    ensure!(grants()? == Some(1), "the sync has ended the grant");
+    shell.does(
+        &format!("restore -r dfs://site/www/ --as-of {before} --delete"),
+        &["deleted new", "restored old"],
+    )?;
+    ensure!(grants()? == Some(1), "the restore has ended the grant");
+    Ok(())
 }
 
 const UP: &str = "sync src dfs://docs/t";

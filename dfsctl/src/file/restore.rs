@@ -5,6 +5,7 @@
 //! for each file, so a folder does not change at one instant.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 use std::time::Instant;
 
 use dfs_client::restore::{Action, Candidate, FeedScope, Gap, copy_all, shows_a_file_at};
@@ -15,6 +16,7 @@ use serde::Serialize;
 
 use super::address::Address;
 use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
+use super::folder_links::LinkReport;
 use super::not_found::explained;
 use crate::moment::Moment;
 use crate::progress::Bar;
@@ -130,11 +132,12 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let bar = Bar::follow(context.output, &progress, Some(changed.len() as u64));
     context.set_interrupt_message("interrupted; what was restored stays, and the same command goes on");
     let needs_copy = |file: &RestoredFile| file.action == Action::Restored && !args.dry_run;
+    let needs_delete = |file: &RestoredFile| file.action == Action::Deleted && !args.dry_run;
     let mut report = run_calls(changed, async |file: Candidate| {
         let path = format!("dfs:/{}", file.head.path);
         let done =
             prepare(&client, file, point, &args, context).await.map_err(|error| Failure::new(path, error));
-        if !done.as_ref().is_ok_and(needs_copy) {
+        if !done.as_ref().is_ok_and(|file| needs_copy(file) || needs_delete(file)) {
             progress.add_file();
         }
         done
@@ -149,6 +152,10 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
             Err(error) => report.failed.push(Failure::new(file.path, error.into())),
         }
     }
+    let to_delete = report.files.extract_if(.., |file| needs_delete(file)).collect();
+    let (mut deleted, links) = delete_newer(&client, to_delete, &progress).await;
+    report.files.append(&mut deleted.files);
+    report.failed.append(&mut deleted.failed);
     report.seconds = started.elapsed().as_secs_f64();
     drop(bar);
     let newer_files = report.files.iter().filter(|file| file.action == Action::Newer).count();
@@ -157,6 +164,8 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     report.failed.sort_by(|a, b| a.path.cmp(&b.path));
     let all = RestoreReport { report, newer_files, as_of: as_of.map(format::time), dry_run: args.dry_run };
     context.output.result(&all, || text(&all))?;
+    links.ended_lines().iter().for_each(|line| context.output.note(line));
+    links.outcome(context.output)?;
     if as_of.is_none() && all.report.files.is_empty() && all.report.failed.is_empty() {
         context.output.note("nothing there was deleted; --as-of also brings back what was overwritten");
     }
@@ -241,7 +250,26 @@ async fn collect_under(
     Ok(any)
 }
 
-/// Decides what the file needs, and deletes it if that is it. Copies are left to [`copy_all`].
+/// Deletes come after the copies, because a folder that is empty for a moment loses its links and grants.
+async fn delete_newer(
+    client: &Client,
+    files: Vec<RestoredFile>,
+    progress: &Progress,
+) -> (Report<RestoredFile>, LinkReport) {
+    let links = Mutex::new(LinkReport::default());
+    let report = run_calls(files, async |file: RestoredFile| {
+        let condition = Condition { if_version: Some(file.if_version), ..Condition::default() };
+        let deleted = client.delete(file.path.trim_start_matches("dfs:/"), condition, false).await;
+        progress.add_file();
+        let deleted = deleted.map_err(|error| Failure::new(file.path.clone(), error.into()))?;
+        links.lock().unwrap_or_else(PoisonError::into_inner).record(deleted.ended_shares.unwrap_or_default());
+        Ok(RestoredFile { version: Some(deleted.version), ..file })
+    })
+    .await;
+    (report, links.into_inner().unwrap_or_else(PoisonError::into_inner))
+}
+
+/// Decides what the file needs.
 async fn prepare(
     client: &Client,
     file: Candidate,
@@ -262,17 +290,12 @@ async fn prepare(
     };
     let action = Action::of(&head, &earlier, args.delete);
     let if_version = if head.deleted { 0 } else { head.version };
-    let mut version = None;
-    if action == Action::Deleted && !args.dry_run {
-        let condition = Condition { if_version: Some(if_version), ..Condition::default() };
-        version = Some(client.delete(&head.path, condition, false).await?.version);
-    }
     let (from_version, written_at) =
         (action == Action::Restored).then(|| (earlier.version, format::time(earlier.unix_ms))).unzip();
     Ok(RestoredFile {
         path: format!("dfs:/{}", head.path),
         action,
-        version,
+        version: None,
         from_version,
         written_at,
         if_version,

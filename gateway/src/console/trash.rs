@@ -4,9 +4,9 @@
 //! deletes without a pause. An id in each delete marker would be exact, but S3 tools and older clients would not send it.
 
 use dfs_client::restore::trash_page;
-use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::{Client, Condition, DfsError, ErrorCode, Listing, Result};
+use dfs_client::v1::{DeleteRequest, FileInfo};
+use dfs_client::{Client, DfsError, ErrorCode, Listing, Result};
 use dfs_types::path::split_path;
 use futures::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -124,9 +124,10 @@ pub async fn delete_all(client: &Client, files: Vec<(String, u64)>, removal: Rem
 }
 
 async fn delete(client: &Client, path: String, version: u64, removal: Removal) -> Option<FileFailure> {
-    let condition = Condition { if_version: Some(version), ..Condition::default() };
+    // A later page of the restore may bring files back to the folder.
+    let request = DeleteRequest { if_version: Some(version), keep_shares: true, ..Default::default() };
     let removed = match removal {
-        Removal::Delete => client.delete(path.clone(), condition, false).await,
+        Removal::Delete => client.delete_as(path.clone(), request).await,
         Removal::Purge => client.purge_deleted(&path, version).await,
     };
     Some(FileFailure::new(path, removed.err()?))

@@ -205,9 +205,14 @@ async fn carry_out(
     let mut directories = Report::default();
     transfers.run_directories(directory_plan.before_deletes, &mut directories).await;
     // Deletes come first, because a file may stand where a directory is to be.
-    let deleted = run_all(plan.deletes, |_| 0, |task| transfers.run(task)).await;
+    let (late, early): (Vec<_>, _) =
+        plan.deletes.into_iter().partition(|task| plan.late_deletes.contains(&task.key));
+    let mut deleted = run_all(early, |_| 0, |task| transfers.run(task)).await;
     transfers.run_directories(directory_plan.before_copies, &mut directories).await;
     let mut report = run_all(plan.updates, |task| task.bytes, |task| transfers.run(task)).await;
+    let mut late = run_all(late, |_| 0, |task| transfers.run(task)).await;
+    deleted.files.append(&mut late.files);
+    deleted.failed.append(&mut late.failed);
     // A directory in which a file has failed still needs its marker.
     let failed: BTreeSet<&str> =
         deleted.failed.iter().chain(&report.failed).flat_map(|failure| ancestors(&failure.path)).collect();

@@ -6,6 +6,7 @@ use dfs_client::conflict::CONFLICT_MARK;
 use dfs_client::v1;
 
 use super::baseline::{BaselineEntry, Entries, FileStamp};
+use super::directories::ancestors;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Direction {
@@ -80,6 +81,8 @@ pub(crate) struct Task {
 pub(crate) struct Plan {
     /// For the files that only the destination has.
     pub deletes: Vec<Task>,
+    /// The keys of those that wait for the updates.
+    pub late_deletes: BTreeSet<String>,
     pub updates: Vec<Task>,
     pub unchanged: usize,
     pub destination_files: usize,
@@ -111,7 +114,24 @@ impl Plan {
                     .push(task(Step::Update { trusts_time: entry.is_none() && !rules.checksum, keeps_edit }));
             }
         }
+        if rules.direction == Direction::Upload {
+            plan.late_deletes = plan.placeholders(pairs);
+        }
         plan
+    }
+
+    /// One old file for each folder whose files are all replaced by others. A folder that is empty for a moment loses its links and
+    /// grants. The smallest is taken, because it counts for the quota meanwhile.
+    fn placeholders(&self, pairs: &BTreeMap<String, Pair>) -> BTreeSet<String> {
+        let mut deletes: Vec<&Task> = self.deletes.iter().filter(|task| task.step == Step::Delete).collect();
+        let deleted: BTreeSet<&String> = deletes.iter().map(|task| &task.key).collect();
+        let mut emptied: BTreeSet<&str> = self.updates.iter().flat_map(|task| ancestors(&task.key)).collect();
+        for (key, _) in pairs.iter().filter(|(key, pair)| pair.remote.is_some() && !deleted.contains(key)) {
+            ancestors(key).for_each(|folder| _ = emptied.remove(folder));
+        }
+        deletes.sort_by_key(|task| task.pair.remote.map(|file| file.size));
+        deletes.retain(|task| ancestors(&task.key).filter(|folder| emptied.remove(folder)).count() > 0);
+        deletes.into_iter().map(|task| task.key.clone()).collect()
     }
 
     pub fn deletions(&self) -> usize {
@@ -184,6 +204,28 @@ mod tests {
             Rules { direction, delete: true, checksum: false, unknown: &unknown.iter().cloned().collect() };
         let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
         plan.deletes.iter().chain(&plan.updates).map(|task| task.step).next()
+    }
+
+    #[test]
+    fn no_folder_that_gets_files_is_empty_in_between() {
+        let new = Pair { local: Some(stamp(1)), remote: None };
+        let old = |size| Pair {
+            local: None,
+            remote: Some(RemoteFile { version: 1, size, attributes_position: 0 }),
+        };
+        let both = Pair { local: new.local, ..old(1) };
+        let pairs = [
+            ("gone/1", old(1)),
+            ("kept/1", old(1)),
+            ("kept/2", both),
+            ("kept/3", new),
+            ("site/large", old(9)),
+            ("site/new/1", new),
+            ("site/old/small", old(2)),
+        ];
+        let pairs = pairs.map(|(key, pair)| (key.to_owned(), pair)).into();
+        let rules = Rules { direction: Upload, delete: true, checksum: false, unknown: &BTreeSet::new() };
+        assert_eq!(Vec::from_iter(Plan::of(&pairs, None, &rules).late_deletes), ["site/old/small"]);
     }
 
     #[test]
