@@ -252,7 +252,7 @@ async fn rename_folder(
             links.ended_lines().iter().for_each(|line| context.output.note(line));
             let error = error.context(format_args!("stopped after {} or more of {files} files", moved.files));
             return Err(CliError::from(error).with_hint(format::printable(&format!(
-                "each file has its old or its new name, and is shared as before. Once that is mended, `dfsctl mv -r -T -n {} {}` \
+                "each file has its old or its new name, with the grants that it had. Share links go with the first file below them. Once that is mended, `dfsctl mv -r -T -n {} {}` \
                  moves the rest. That ends the grants of the old name, and names them: share the subfolders that it moves again",
                 interrupted::quoted(&from.to_string()),
                 interrupted::quoted(&to.to_string())

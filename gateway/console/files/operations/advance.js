@@ -83,7 +83,7 @@ async function runBatch(operation, batch) {
 
 /** A name that was free when the user chose it is not merged without a question. @param {Tree} item @param {unknown} error */
 const goesFileByFile = ({ onTaken }, error) =>
-  hasCode(error, "already_exists") ? Boolean(onTaken) : !hasCode(error, "not_found");
+  hasCode(error, "already_exists") ? Boolean(onTaken) : !hasCode(error, "not_found", "quota_exceeded");
 
 /** @param {Chain} chain @param {boolean} isInDoubt @param {() => Promise<unknown>} save */
 async function runChain(chain, isInDoubt, save) {

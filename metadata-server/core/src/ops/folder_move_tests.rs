@@ -189,6 +189,24 @@ fn holders_of_grants_have_their_files_all_the_time_and_no_others() {
 }
 
 #[test]
+fn a_folder_that_is_deleted_beside_a_move_loses_its_grants() {
+    let mut case = with_folder(Versioning::Off);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    for folder in ["d/!/", "d/z/"] {
+        case.world.ok(ann, put_inline(&photos, &format!("{folder}x"), b"1"));
+        case.world.ok(ann, grant(&photos, folder, bob, Actions::READ));
+    }
+    let id = case.world.ok(ann, move_folder(&photos, "d/", "e/")).position;
+    move_first_page(&mut case.world);
+    for key in ["e/!/x", "d/z/x"] {
+        case.world.ok(ann, delete(&photos, key));
+    }
+    let link = v1::PutLink { link_id: fresh(), bucket_id: photos, key: "d/0/".into(), ..Default::default() };
+    case.world.fails(ann, Kind::PutLink(link), ErrorCode::Unavailable);
+    assert_eq!((finish(&mut case, ann, id).1, held(&case, bob).len()), (None, 0));
+}
+
+#[test]
 fn a_move_that_cannot_succeed_changes_nothing() {
     let mut case = with_folder(Versioning::On);
     let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());

@@ -66,6 +66,12 @@ pub(crate) fn overlaps(row: &v1::FolderMoveRow, folder: &str) -> bool {
     [&row.from, &row.to].iter().any(|own| own.starts_with(folder) || folder.starts_with(own.as_str()))
 }
 
+/// Whether a move has brought some files of this folder, by its old or new name, and may bring more.
+pub(crate) fn is_split(row: &v1::FolderMoveRow, folder: &str) -> bool {
+    let rest = folder.strip_prefix(&row.from).or_else(|| folder.strip_prefix(&row.to));
+    rest.zip(row.last_moved.strip_prefix(&row.from)).is_some_and(|(rest, last)| last.starts_with(rest))
+}
+
 pub(crate) fn begin(ctx: &mut Ctx<'_>, bucket: BucketId, row: &v1::FolderMoveRow) -> Result<(), RowError> {
     let kept = rows::scan::<FolderMoves>(ctx.kv(), &bucket, None, KEPT_MOVES)?;
     if kept.len() == KEPT_MOVES
@@ -142,14 +148,19 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     let (bucket, folders) = match kind {
         Kind::RenamePrefix(c) => (&c.bucket_id, [&c.from, &c.to]),
         Kind::MoveFolder(c) => (&c.bucket_id, [&c.from, &c.to]),
-        // The move would miss it. Revoking never waits.
+        // The move would miss a new share, or take it to files for which it was not made. Revoking never waits.
         Kind::SetFolderGrant(c) if c.actions != 0 => (&c.bucket_id, [&c.prefix, &c.prefix]),
+        Kind::PutLink(c) | Kind::PutUploadLink(v1::PutUploadLink { link: Some(c), .. })
+            if c.file_id.is_empty() =>
+        {
+            (&c.bucket_id, [&c.key, &c.key])
+        }
         _ => return Ok(()),
     };
     let running = running(kv, BucketId::from_slice(bucket)?)?;
     let waits_for = |row: &v1::FolderMoveRow| match kind {
-        Kind::SetFolderGrant(c) => c.prefix.starts_with(&row.from) || c.prefix.starts_with(&row.to),
-        _ => folders.iter().any(|folder| overlaps(row, folder)),
+        Kind::RenamePrefix(_) | Kind::MoveFolder(_) => folders.iter().any(|folder| overlaps(row, folder)),
+        _ => folders[0].starts_with(&row.from) || folders[0].starts_with(&row.to),
     };
     if running.iter().any(waits_for) {
         return Err(is_moving("a folder at this path is being renamed: try again when that has ended"));

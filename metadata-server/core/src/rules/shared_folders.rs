@@ -107,11 +107,11 @@ pub(super) fn count(
     Ok(end_all(ctx, bucket, &emptied)?)
 }
 
-/// Whether this command ends the shares of a folder that it has emptied. Holders and lifecycle rules end nothing. Nor does anything
-/// in the two folders of a running move, which takes their shares along.
+/// Whether this command ends the shares of a folder that it has emptied. Holders and lifecycle rules end nothing. A folder that a
+/// move has split may have files under its other name.
 fn may_end(ctx: &Ctx<'_>, (id, bucket): (BucketId, &v1::BucketRow), prefix: &str) -> Result<bool, RowError> {
     let moves = folder_moves::running(ctx.kv(), id)?;
-    if moves.iter().any(|row| prefix.starts_with(&row.from) || prefix.starts_with(&row.to)) {
+    if moves.iter().any(|row| folder_moves::is_split(row, prefix)) {
         return Ok(false);
     }
     Ok(folders::may_set(|request| ctx.authorize(request), bucket, prefix, 0)?.is_allowed())
