@@ -88,6 +88,9 @@ fn a_replaced_folder_stays_shared(shell: &Shell) -> Result<()> {
         &["deleted new", "restored old"],
     )?;
     ensure!(grants()? == Some(1), "the restore has ended the grant");
+    fs::remove_file(shell.path("site/new"))?;
+    shell.text("sync site dfs://site/www --delete --force")?;
+    ensure!(grants()? == Some(1), "a directory that stays empty has lost its grant");
     Ok(())
 }
 

@@ -76,9 +76,10 @@ impl Directories<'_> {
                 Some(version) if !is_needed && stored.is_some() => {
                     plan.after_copies.push((key.clone(), DirectoryStep::DropMarker(version)));
                 }
-                // It comes before the files, so that they are private from the start wherever they are fetched.
+                // It comes before the files, so that they are private from the start wherever they are fetched. And before the
+                // deletes, so that a directory which they empty keeps its links and grants.
                 _ if is_needed && (differs || old.is_none()) => {
-                    plan.before_copies.push((key.clone(), DirectoryStep::PutMarker { mode, old }));
+                    plan.before_deletes.push((key.clone(), DirectoryStep::PutMarker { mode, old }));
                 }
                 _ => {}
             }
