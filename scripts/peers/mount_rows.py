@@ -118,11 +118,11 @@ def edit_mib(ours: Distribute, client: Client, key: str, model: Path) -> float:
 
 def entries_for_rsync(ours: Distribute, client: Client, folder: str, work: Path) -> float:
     def position() -> int:
-        """The number of a version is the log position of its commit."""
+        """The number of a version has the log index of its commit above 16 bits."""
         address = f"dfs://{BUCKET}/position"
         (work / "position").write_bytes(random.randbytes(8))
         ours.dfsctl("put", work / "position", address)
-        return int(json.loads(ours.dfsctl("stat", "--output", "json", address))["version"])
+        return int(json.loads(ours.dfsctl("stat", "--output", "json", address))["version"]) >> 16
 
     with client.mounted() as point:
         before = position()

@@ -2,7 +2,9 @@
 
 import errno
 import fcntl
+import mmap
 import os
+from contextlib import ExitStack
 
 import databases
 from helpers import dfsctl_json, run
@@ -147,6 +149,22 @@ def lock_refreshes_and_unlock_commits(case):
     assert objects.get("counter") == b"%d" % total and objects.keys() == ["counter"]
 
 
+def unlock_commits_mapped_pages(case):
+    """Dirty pages stayed in the kernel, and the next lock wrote them over the other holder's version."""
+    objects, total = Objects(case), 0
+    objects.put("page", bytes(mmap.PAGESIZE))
+    with ExitStack() as stack:
+        files = [stack.enter_context((top / "page").open("r+b")) for top in two_mounts(case)]
+        pages = [stack.enter_context(mmap.mmap(file.fileno(), mmap.PAGESIZE)) for file in files]
+        for lock in [fcntl.flock, fcntl.lockf]:
+            for file, page in list(zip(files, pages, strict=True)) * 2:
+                lock(file, EXCLUSIVE)
+                page[0] += 1
+                lock(file, UNLOCK)
+                total += 1
+                assert objects.get("page")[0] == total
+
+
 def sqlite_is_shared(case):
     paths = [top / "db" for top in two_mounts(case)]
     databases.create(paths[0])
@@ -246,5 +264,5 @@ CASES = [
     *[flock_excludes, shared_locks_admit_readers, ranges_are_local, lock_refreshes_and_unlock_commits],
     *[sqlite_is_shared, lock_outlives_changes, lock_follows_its_file, lock_ends_with_its_file],
     *[lock_ends_with_its_holder, some_locks_are_local, owners_are_as_on_a_disk],
-    *[unlock_returns_error_of_commit, appends_under_lock],
+    *[unlock_returns_error_of_commit, appends_under_lock, unlock_commits_mapped_pages],
 ]
