@@ -8,6 +8,8 @@ use dfs_types::{DfsError, ErrorCode};
 use metadata_core::query::REBALANCE_WORKER;
 use server_kit::Workers;
 
+pub(crate) const FOLDER_MOVES: &str = "folder-moves";
+
 /// The workers of one kind of server.
 pub struct WorkerSet {
     /// Their pause delays work, which is done after it.
@@ -38,7 +40,7 @@ pub const LEADER: WorkerSet = WorkerSet {
         "faults",
         "feeds",
         "floor",
-        "folder-moves",
+        FOLDER_MOVES,
         "gauges",
         "health",
         "inventory",

@@ -16,7 +16,6 @@ use super::{Timing, propose};
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
 
-pub(crate) const WORKER: &str = "folder-moves";
 /// The call that begins a move nudges the worker. This is for one whose call has ended before.
 const PAUSE: Duration = Duration::from_secs(5);
 

@@ -6,7 +6,7 @@
 //! again. So a leader that was replaced without noticing it does no harm.
 
 mod feed_retention;
-pub(crate) mod folder_moves;
+mod folder_moves;
 mod health;
 pub mod housekeeping;
 mod leases;
@@ -33,7 +33,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::pipeline::Operations;
 use crate::raft::Consensus;
-use crate::workers::LEADER;
+use crate::workers::{FOLDER_MOVES, LEADER};
 
 /// The default of [`Timing::state_scrub_interval_ms`].
 pub const STATE_SCRUB_INTERVAL_MS: u64 = 60_000;
@@ -131,7 +131,7 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     replicas.start_worker(workers, "feeds", feed_retention::FeedTrimmer::new(operations.clone(), timing));
     replicas.start_worker(workers, "notifications", notifications::Notifier::new(operations.clone()));
     let mover = folder_moves::FolderMover::new(operations.clone(), timing);
-    replicas.start_worker(workers, folder_moves::WORKER, mover);
+    replicas.start_worker(workers, FOLDER_MOVES, mover);
     replicas.start_worker(workers, "leases", leases::LeaseCollector::new(operations.clone(), timing));
     macro_rules! chore {
         ($name:literal, $function:path) => {

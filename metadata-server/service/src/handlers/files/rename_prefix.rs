@@ -8,8 +8,8 @@ use metadata_core::apply::{RELEASE_0_10, RELEASE_0_11, require_level};
 use metadata_core::authz::{Action, S3Action};
 use metadata_core::query;
 
-use crate::leader::folder_moves;
 use crate::pipeline::session::Session;
+use crate::workers::FOLDER_MOVES;
 
 impl Session {
     pub(crate) async fn rename_prefix(
@@ -59,7 +59,7 @@ impl Session {
         });
         let position = self.propose(&request.mutation, kind).await?.position;
         if let Some(workers) = &*self.parts().workers.leader() {
-            workers.nudge(folder_moves::WORKER);
+            workers.nudge(FOLDER_MOVES);
         }
         Ok(v1::FolderMove { move_id: position, position, ..Default::default() })
     }
