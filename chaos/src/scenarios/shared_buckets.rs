@@ -20,7 +20,7 @@ pub const EDIT_LEVEL: Scenario = Scenario {
 pub const FOLDER_LINKS: Scenario = Scenario {
     name: "folder-links",
     about: "`mv -r` ends the share links and grants of a folder, so they do not give a new folder of that name. `rm -r` ends \
-            its grants and upload links. Those that stay are named, and `mv -r` does not share a folder by them unasked.",
+            them too. Those that stay are named, and `mv -r` does not share a folder by them unasked.",
     run: folder_links,
     ..Scenario::DEFAULT
 };
@@ -112,8 +112,8 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(!ann.output("mv -r -T --no-clobber dfs://team/Reports dfs://team/Old")?.status.success());
     ensure!(opens(&urls)? == [true; 3], "a move that was refused has ended links");
     let planned = ann.json("rm -r --dry-run dfs://team/Reports")?;
-    ensure!(planned["kept_links"].as_array().map(Vec::len) == Some(2), "{planned}");
-    let removed = said(&writer.output("rm -r dfs://team/Reports")?);
+    ensure!(planned["ended_links"].as_array().map(Vec::len) == Some(2), "{planned}");
+    let removed = said(&writer.output("rm -r --keep-shared dfs://team/Reports")?);
     for text in ["of ann to dfs://team/Reports/ stays", "of bob to dfs://team/Reports/2026/ stays"] {
         ensure!(removed.contains(text) && !removed.contains("Reports2"), "{removed}");
     }
@@ -126,6 +126,12 @@ fn folder_links(_: &Context) -> Result<()> {
     ensure!(removed.contains("`dfsctl share rm -r dfs://team/Reports/`"), "{removed}");
     writer.run("share rm -r dfs://team/Reports/")?;
     ensure!(opens(&urls)? == [false, false, true]);
+
+    let urls = share()?;
+    let removed = said(&writer.output("rm -r dfs://team/Reports")?);
+    ann.put("team/Reports/2026/a", "private")?;
+    ensure!(opens(&urls)? == [false, false, true], "{removed}");
+    ensure!(removed.matches("ended the share link").count() == 2, "{removed}");
     stale_grants(&cluster, &ann, &bob)
 }
 
@@ -150,10 +156,10 @@ fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()>
     ann.put("archive/Plans/a", "private")?;
     ensure!(!bob_reads()?, "an old grant gives the new folder");
 
-    // Without its last file the folder is gone, as after an S3 tool. One move is atomic, and the other is not.
+    // A grant is left on a name without a folder. One move is atomic, and the other is not.
     share()?;
     for from in ["archive/Secret", "team/Secret"] {
-        ann.run("rm dfs://archive/Plans/a")?;
+        ann.run("rm -r --keep-shared dfs://archive/Plans")?;
         ann.put(&format!("{from}/a"), "private")?;
         let refused = ann.output(&format!("mv -r dfs://{from} dfs://archive/Plans"))?;
         let is_named = said(&refused).contains("the grant of dfs://archive/Plans/ to bob");
@@ -164,8 +170,10 @@ fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()>
 
     std::fs::create_dir(cluster.scratch().join("local"))?;
     std::fs::write(cluster.scratch().join("local/other"), "other")?;
-    let synced = ann.output("sync --delete --force local dfs://archive/")?;
-    ensure!(said(&synced).contains("the grant of dfs://archive/Plans/ to bob stays"), "{synced:?}");
+    ann.run("sync --delete --force local dfs://archive/")?;
+    ann.put("archive/Plans/a", "private")?;
+    ensure!(!bob_reads()?, "a grant has outlived the folder that sync deleted");
+    share()?;
 
     // A bucket stays when it is emptied, and so does a link to all of it.
     ann.run("share dfs://archive/")?;
