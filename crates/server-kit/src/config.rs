@@ -37,6 +37,7 @@
 //! nearest name that is one.
 
 pub mod basics;
+mod layers;
 mod nearest;
 pub mod report;
 mod units;
@@ -49,8 +50,6 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, CommandFactory, FromArgMatches};
 use dfs_types::input::plain_text;
 use dfs_types::{DfsError, ErrorCode};
-use figment::Figment;
-use figment::providers::Serialized;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -180,26 +179,18 @@ where
     });
     let known = known_keys(&flags, &defaults);
 
-    let mut figment = Figment::from(Serialized::defaults(&defaults));
     let mut in_file = toml::Table::new();
     if let Some(path) = &file {
         in_file = read_file(path)?;
         check_keys(path, &in_file, &known)?;
         units::in_file(&flags, &mut in_file)
             .map_err(|reason| ConfigError::File { file: path.clone(), reason })?;
-        figment = figment.merge(Serialized::defaults(&in_file));
     }
-    let settings: S = figment.merge(Serialized::defaults(&given)).extract().map_err(|error| {
-        // serde does not name the settings of a flattened struct.
-        let key = match error.path.is_empty() {
-            true => wrong_key::<S>(&defaults, &in_file).unwrap_or_default(),
-            false => error.path.join("."),
-        };
+    let settings: S = layers::merge(&defaults, &in_file, &given).map_err(|wrong| {
         let place = file.as_deref().map_or(String::new(), |file| format!(" ({} or a flag)", file.display()));
-        ConfigError::Value(if key.is_empty() {
-            format!("settings{place}: {}", error.kind)
-        } else {
-            format!("setting {key}{place}: {}", error.kind)
+        ConfigError::Value(match wrong.name {
+            Some(name) => format!("setting {name}{place}: {}", wrong.reason),
+            None => format!("settings{place}: {}", wrong.reason),
         })
     })?;
     let source_of = |name: &String| {
@@ -324,15 +315,6 @@ fn check_keys(file: &Path, table: &toml::Table, known: &BTreeSet<String>) -> Res
             nearest: nearest(key, known),
         }),
     }
-}
-
-/// The first setting of the file that `S` cannot read.
-fn wrong_key<S: DeserializeOwned>(defaults: &Value, file: &toml::Table) -> Option<String> {
-    let can_read = |name: &str, value: &toml::Value| {
-        let figment = Figment::from(Serialized::defaults(defaults)).merge(Serialized::default(name, value));
-        figment.extract::<S>().is_ok()
-    };
-    file.iter().find(|(name, value)| !can_read(name, value)).map(|(name, _)| name.clone())
 }
 
 /// Leaves out the flags that were not on the command line. `false` is a value only where it `was_given`.
@@ -480,6 +462,54 @@ mod tests {
     #[test]
     fn numbers_stay_text_where_text_is_wanted() {
         assert_eq!(check("", &[("DFS_ID", "7")]).unwrap().id.as_deref(), Some("7"));
+    }
+
+    #[test]
+    fn a_variable_is_read_as_its_flag_is() {
+        for text in ["007", "1.50", "true", "\"quoted\"", " padded ", "[a,b]", "{a=1}", "-x"] {
+            assert_eq!(check("", &[("DFS_ID", text)]).unwrap().id.as_deref(), Some(text));
+        }
+        assert_eq!(check("", &[("DFS_METADATA", "[a:1, b:2]")]).unwrap().metadata, ["[a:1", " b:2]"]);
+        for (text, quiet) in [("true", true), ("1", true), ("yes", true), ("0", false), ("no", false)] {
+            assert_eq!(check("", &[("DFS_QUIET", text)]).unwrap().quiet, quiet, "{text}");
+        }
+        assert!(check("", &[("DFS_QUIET", "TRUE")]).is_err());
+        assert_eq!(check("", &[("dfs_id", "a"), ("DFS_id", "a"), ("DFS_ID.X", "a")]).unwrap().id, None);
+    }
+
+    #[test]
+    fn an_empty_variable_leaves_the_file_alone() {
+        let file = file("id = \"file\"\nmetadata = [\"f:1\"]\nquiet = true\n");
+        let env = [("DFS_ID", ""), ("DFS_METADATA", ""), ("DFS_QUIET", "")];
+        let settings = check(&format!("--config {}", file.path().display()), &env).unwrap();
+        assert_eq!((settings.id.as_deref(), settings.quiet), (Some("file"), true));
+        assert_eq!(settings.metadata, ["f:1"]);
+    }
+
+    #[test]
+    fn a_value_of_the_file_must_have_the_type_of_its_setting() {
+        let wrong: [(&str, &[&str]); 4] = [
+            ("id", &["7", "true", "nan", "2024-01-01", "[\"a\"]", "{ a = 1 }"]),
+            ("segment_bytes", &["-1", "1.0", "inf", "true"]),
+            ("metadata", &["\"a:1\"", "[1]", "[nan]"]),
+            ("quiet", &["1", "\"true\""]),
+        ];
+        for (name, values) in wrong {
+            for value in values {
+                let file = file(&format!("{name} = {value}"));
+                let path = file.path().display();
+                let error = check(&format!("--config {path}"), &[]).unwrap_err().to_string();
+                assert!(error.starts_with(&format!("setting {name} ({path} or a flag): ")), "{error}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_wrong_value_that_a_flag_replaces_is_not_read() {
+        let file = file("id = nan\nquiet = 1\n");
+        let line = format!("--config {} --id a", file.path().display());
+        assert!(check(&line, &[]).unwrap_err().to_string().starts_with("setting quiet "));
+        assert_eq!(check(&line, &[("DFS_QUIET", "1")]).unwrap().id.as_deref(), Some("a"));
     }
 
     #[test]
