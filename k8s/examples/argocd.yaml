@@ -9,7 +9,7 @@ spec:
   source:
     repoURL: https://git.example/distribute.git
     # A tag or commit of your copy, so that the chart changes only with the images.
-    targetRevision: v0.11.0
+    targetRevision: v1.0.0-rc.1
     path: k8s/chart
     helm:
       releaseName: dfs

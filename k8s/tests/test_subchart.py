@@ -14,7 +14,8 @@ class Subchart(unittest.TestCase):
     def parent(self, *dependencies):
         folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
         subprocess.run([K8S.parent / "scripts/k8s.sh", "package", folder / "charts"], check=True)
-        listed = [{"name": "distribute", "version": "*", **one} for one in dependencies]
+        # `*` matches no pre-release.
+        listed = [{"name": "distribute", "version": ">=0.0.0-0", **one} for one in dependencies]
         chart = {"apiVersion": "v2", "name": "app", "version": "9.0.0", "appVersion": "9", "dependencies": listed}
         (folder / "Chart.yaml").write_text(yaml.safe_dump(chart))
         return folder

@@ -3,4 +3,4 @@ name: shop
 description: An application that ships its storage as a subchart
 version: 1.0.0
 dependencies:
-  - { name: distribute, version: "*", alias: storage, condition: storage.enabled }
+  - { name: distribute, version: ">=0.0.0-0", alias: storage, condition: storage.enabled }

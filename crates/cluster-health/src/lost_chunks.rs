@@ -8,7 +8,7 @@ use crate::{Finding, Remedy, Step};
 /// From this feature level on, the leader lists needed copies on a node that drains.
 const LISTS_ON_DRAINING_NODES: u32 = 11;
 
-/// A leader before release 0.11 also counts chunks that are only on nodes which drain.
+/// A leader before release 1.0 also counts chunks that are only on nodes which drain.
 pub fn unreadable_chunks(status: &v1::ClusterStatusResponse) -> u64 {
     let without_copies = status.lacking.iter().filter(|count| count.present == 0);
     status.unreadable_chunks.unwrap_or_else(|| without_copies.map(|count| count.chunks).sum())
@@ -77,7 +77,7 @@ fn of_drained(status: &v1::ClusterStatusResponse, node: &v1::NodeInfo) -> Findin
     .about(name)
 }
 
-/// A leader before release 0.11 does not say, and refuses no removal.
+/// A leader before release 1.0 does not say, and refuses no removal.
 fn may_have_last_copies(status: &v1::ClusterStatusResponse, node: &v1::NodeInfo) -> bool {
     node.may_have_last_copies || (status.unreadable_chunks.is_none() && unreadable_chunks(status) > 0)
 }

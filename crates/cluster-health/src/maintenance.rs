@@ -155,7 +155,7 @@ mod tests {
         let mut status = joined(&["a", "b", "c"]);
         (status.members[1].reachable, status.nodes[1].is_alive) = (false, false);
         status.nodes[1].set_state(v1::NodeState::Down);
-        status.gateways.iter_mut().for_each(|gateway| gateway.version = "0.11.0".into());
+        status.gateways.iter_mut().for_each(|gateway| gateway.version = "1.0.0".into());
         status.gateways[1].set_state(v1::GatewayState::Down);
         status.lacking = vec![v1::CopiesCount { present: 2, wanted: 3, chunks: 9 }];
         status.coding_obstacles =

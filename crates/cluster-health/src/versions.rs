@@ -20,7 +20,8 @@ pub fn member_version(member: &v1::Member) -> String {
         0 => String::new(),
         // The programs of release 0.9 have this version too.
         8 | 9 => "0.8.0".to_owned(),
-        level => format!("0.{level}"),
+        level @ 1..=10 => format!("0.{level}"),
+        _ => "1.0".to_owned(),
     }
 }
 
@@ -92,6 +93,7 @@ mod tests {
         let nodes = vec![node("n1", "0.8.0", true), node("n2", "0.1.0", false), node("n3", "", true)];
         let mut status = v1::ClusterStatusResponse { members: vec![old], nodes, ..Default::default() };
         assert!(findings(&status).is_empty());
+        assert_eq!(member_version(&v1::Member { feature_level: 11, ..Default::default() }), "1.0");
 
         status.nodes.push(node("n4", "0.10.0", true));
         status.members.push(v1::Member {

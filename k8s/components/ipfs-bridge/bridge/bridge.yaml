@@ -109,7 +109,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: ipfs-bridge
-          image: "distribute/ipfs-bridge:0.11.0"
+          image: "distribute/ipfs-bridge:1.0.0-rc.1"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

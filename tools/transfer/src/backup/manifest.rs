@@ -21,7 +21,7 @@ pub struct Backup {
     /// The metadata server that was asked. The next backup asks it first, because other servers have other files.
     pub address: String,
     pub position: u64,
-    /// Of the entry at `position`. Absent in backups of a release before 0.11.
+    /// Of the entry at `position`. Absent in backups of a release before 1.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<super::continuity::EntryAuthor>,
     pub user_files: u64,

@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn leases_came_with_release_0_10() {
-        let found = ["0.1.0", "0.8.0", "", "0.10.0", "0.11.0-rc1", "1.0.0"].map(has_leases);
+        let found = ["0.1.0", "0.8.0", "", "0.10.0", "1.0.0-rc.1", "1.0.0"].map(has_leases);
         assert_eq!(found, [false, false, false, true, true, true]);
     }
 }
