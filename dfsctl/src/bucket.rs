@@ -423,26 +423,7 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
         context.output.note(text);
     }
     context.output.result(&value, || {
-        let fields = [
-            "name",
-            "bucket_id",
-            "target",
-            "min_ack",
-            "keep",
-            "versioning",
-            "lock",
-            "publish",
-            "realm",
-            "owner_name",
-            "created_at",
-        ];
-        let text =
-            |field: &str| value[field].as_str().map_or_else(|| value[field].to_string(), str::to_owned);
-        let word = |field: &str| field.trim_end_matches("_name").to_owned();
-        let mut rows: Vec<_> = fields.map(|field| [word(field), text(field)]).into();
-        if is_rising(bucket) {
-            rows.push(["copies".to_owned(), "the default, which rises to 3 as disks join".to_owned()]);
-        }
+        let mut rows = setting_rows(bucket, &value);
         rows.extend(bucket.link_policy.map(|policy| ["links".to_owned(), crate::link_policy::text(policy)]));
         rows.extend(quota::fields(bucket.usage.as_ref()));
         rows.extend(erasure(bucket).map(|code| ["erasure".to_owned(), code]));
@@ -461,6 +442,31 @@ fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result
         }
         table::fields(rows)
     })
+}
+
+/// What every bucket has, from its JSON. A setting has the name of its flag.
+fn setting_rows(bucket: &v1::Bucket, value: &Value) -> Vec<[String; 2]> {
+    let fields = [
+        ("name", "name"),
+        ("bucket_id", "bucket_id"),
+        ("copies", "target"),
+        ("min-ack", "min_ack"),
+        ("keep", "keep"),
+        ("versioning", "versioning"),
+        ("lock", "lock"),
+        ("publish", "publish"),
+        ("realm", "realm"),
+        ("owner", "owner_name"),
+        ("created_at", "created_at"),
+    ];
+    let row = |(word, field): (&str, &str)| {
+        let mut text = value[field].as_str().map_or_else(|| value[field].to_string(), str::to_owned);
+        if field == "target" && is_rising(bucket) {
+            text.push_str(" (the default, which rises to 3 as disks join)");
+        }
+        [word.to_owned(), text]
+    };
+    fields.map(row).into()
 }
 
 /// Whether it gets more copies when a disk joins.
@@ -509,6 +515,17 @@ fn bucket_json(bucket: &v1::Bucket) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_text_has_the_words_of_the_flags_and_the_json_its_own() {
+        let policy = Some(v1::Policy { target: 2, min_ack: 1, ..Default::default() });
+        let mut bucket = v1::Bucket { policy, ..Default::default() };
+        let value = bucket_json(&bucket);
+        assert_eq!((&value["target"], &value["min_ack"]), (&json!(2), &json!(1)));
+        assert_eq!(setting_rows(&bucket, &value)[2..4], [["copies", "2"], ["min-ack", "1"]]);
+        bucket.default_policy = true;
+        assert_eq!(setting_rows(&bucket, &value)[2][1], "2 (the default, which rises to 3 as disks join)");
+    }
 
     #[test]
     fn a_public_bucket_is_said_to_be_one() {
