@@ -125,8 +125,8 @@ struct Settings {
     #[arg(long, value_name = "N", group = "redundancy")]
     copies: Option<u32>,
     /// Keep large files as K data shards and M parity shards, 2+1 to 16+4. 4+2 takes 1.5 times their size, survives two lost
-    /// disks, and needs six chunk servers. SDKs and gateways up to release 0.8 cannot read such files. With MinIO's EC:M,
-    /// dfsctl chooses K by the chunk servers that are up, and names the code
+    /// disks, and needs six chunk servers. With MinIO's EC:M, dfsctl chooses K by the chunk servers that are up, and names
+    /// the code
     #[arg(long, value_name = "K+M", group = "redundancy", value_parser = ErasureChoice::parse)]
     erasure: Option<ErasureChoice>,
     /// Copies that must be durable before a put is acknowledged

@@ -102,10 +102,7 @@ async fn show(client: &Client, of: Option<QuotaOf>, context: &Context) -> Result
         json!({ "quotas": found.iter().map(|(of, usage)| quota_json(of, usage)).collect::<Vec<_>>() });
     context.output.result(&value, || {
         if found.is_empty() {
-            context.output.note(
-                "nothing that you may see: usage is for those who manage a bucket, and the cluster counts from feature \
-                 level 3 on (dfsctl cluster feature-level)",
-            );
+            context.output.note("nothing that you may see: usage is for those who manage a bucket");
             return String::new();
         }
         drawn(&found)

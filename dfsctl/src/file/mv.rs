@@ -47,7 +47,7 @@ pub(crate) struct MvArgs {
     /// Move a directory although links or grants that are left on the new name will share it
     #[arg(long, requires = "recursive")]
     allow_shared: bool,
-    /// Share links follow, and work on. Not into another bucket, and not those made below feature level 11
+    /// Share links follow, and work on. Not into another bucket, and not those made before the upgrade to 1.0
     #[arg(long)]
     keep_links: bool,
     /// Only if the file is at this version now
@@ -309,7 +309,7 @@ fn name_ended(links: LinkReport, args: &MvArgs, context: &Context) -> Result<(),
     if is_lost {
         return Err(CliError::failed("the files have moved, but not all share links could follow").with_hint(
             "a link ends if you or its maker may not read the new place, if its directory is merged or left empty, if it is another \
-             user's and the new name was taken, or if it was made below feature level 11: make new ones where they are wanted",
+             user's and the new name was taken, or if it was made before the upgrade to 1.0: make new ones where they are wanted",
         ));
     }
     Ok(())

@@ -43,11 +43,12 @@ fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String
         ("kept", kept(status)),
         ("trash", trash(status)),
         ("uploads", format!("{} open", status.uploads)),
-        ("level", level(status)),
         ("public", public_access(status.strangers_forbidden).to_owned()),
     ];
+    let can_rise = status.feature_level_supported > status.feature_level;
+    let head = head.into_iter().chain(can_rise.then(|| ("level", level(status))));
     let recovery = status.recovery.as_ref().map(|open| end_recovery::described(open, status.nodes.len()));
-    let head = head.into_iter().chain(recovery.map(|says| ("recovery", says)));
+    let head = head.chain(recovery.map(|says| ("recovery", says)));
     let head = head.chain(status.coding_obstacles.iter().map(|one| ("coding waits", obstacle_text(one))));
     let head = head.chain(workers::pauses_text(&status.paused_workers).map(|says| ("paused", says)));
     let findings = match report.findings.as_slice() {

@@ -209,7 +209,7 @@ fn own_claim(request: &v1::JoinRequest, response: &v1::JoinResponse) -> Result<v
             key.adopts
         );
         return Err(CliError::failed(message)
-            .with_hint("join with a new token; adopting a disk needs feature level 10"));
+            .with_hint("join with a new token; if the cluster is being upgraded, finish that first"));
     }
     Ok(claim)
 }
