@@ -7,6 +7,7 @@ use std::str::FromStr;
 use crate::doors::{Clock, Entropy};
 use crate::error::{DfsError, ErrorCode};
 use crate::limits::MAX_NODE_ID_BYTES;
+use crate::short_string::ShortString;
 
 /// Writes `bytes` as lower-case hex.
 pub fn hex(bytes: &[u8]) -> String {
@@ -214,45 +215,45 @@ impl fmt::Display for ChunkKey {
 
 /// The name of a chunk server, chosen by its operator: 1-63 bytes of `a-z 0-9 . -`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeId(String);
+pub struct NodeId(ShortString);
 
 impl NodeId {
+    /// `parse` does the same without making a `String`.
     pub fn new(text: impl Into<String>) -> Result<Self, DfsError> {
-        let text = text.into();
-        let fits = !text.is_empty() && text.len() <= MAX_NODE_ID_BYTES;
-        if fits
-            && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')
-        {
-            Ok(Self(text))
-        } else {
-            Err(DfsError::new(
-                ErrorCode::InvalidArgument,
-                format!("{text:?} is not a node id (1-63 of a-z 0-9 . -)"),
-            ))
-        }
+        text.into().parse()
     }
 
     pub fn as_str(&self) -> &str {
-        &self.0
+        self.0.as_str()
     }
 }
 
 impl fmt::Display for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
 impl fmt::Debug for NodeId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "NodeId({})", self.0)
+        write!(f, "NodeId({self})")
     }
 }
 
 impl FromStr for NodeId {
     type Err = DfsError;
     fn from_str(text: &str) -> Result<Self, DfsError> {
-        Self::new(text)
+        let fits = !text.is_empty() && text.len() <= MAX_NODE_ID_BYTES;
+        if fits
+            && text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'.' || b == b'-')
+        {
+            Ok(Self(ShortString::new(text)))
+        } else {
+            Err(DfsError::new(
+                ErrorCode::InvalidArgument,
+                format!("{text:?} is not a node id (1-63 of a-z 0-9 . -)"),
+            ))
+        }
     }
 }
 

@@ -22,13 +22,14 @@ pub mod percent;
 pub mod position;
 pub mod s3_pair;
 pub mod secret;
+mod short_string;
 pub mod tags;
 pub mod troubleshooting;
 
 pub use actions::{Action, Actions};
 pub use advice::{Advice, Step};
 pub use backoff::Backoff;
-pub use doors::{Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
+pub use doors::{BufferedEntropy, Clock, Entropy, MonotonicMillis, OsEntropy, SystemClock};
 pub use erasure::{ErasureCode, ErasureCodeError};
 pub use error::{DfsError, ErrorCode};
 pub use ids::{

@@ -5,14 +5,26 @@ use std::str::FromStr;
 
 use crate::error::{DfsError, ErrorCode};
 use crate::limits::{MAX_BUCKET_NAME_BYTES, MAX_KEY_BYTES, MIN_BUCKET_NAME_BYTES};
+use crate::short_string::ShortString;
 
 /// A bucket's name: 3-63 bytes of `a-z 0-9 . -`, first and last a letter or digit, no `..`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct BucketName(String);
+pub struct BucketName(ShortString);
 
 impl BucketName {
+    /// `parse` does the same without making a `String`.
     pub fn new(text: impl Into<String>) -> Result<Self, DfsError> {
-        let text = text.into();
+        text.into().parse()
+    }
+
+    pub fn as_str(&self) -> &str {
+        self.0.as_str()
+    }
+}
+
+impl FromStr for BucketName {
+    type Err = DfsError;
+    fn from_str(text: &str) -> Result<Self, DfsError> {
         let bytes = text.as_bytes();
         let plain = |b: &u8| b.is_ascii_lowercase() || b.is_ascii_digit();
         let fits = (MIN_BUCKET_NAME_BYTES..=MAX_BUCKET_NAME_BYTES).contains(&bytes.len())
@@ -21,7 +33,7 @@ impl BucketName {
             && bytes.last().is_some_and(plain)
             && !text.contains("..");
         if fits {
-            Ok(Self(text))
+            Ok(Self(ShortString::new(text)))
         } else {
             Err(DfsError::new(
                 ErrorCode::InvalidName,
@@ -31,22 +43,11 @@ impl BucketName {
             ))
         }
     }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-}
-
-impl FromStr for BucketName {
-    type Err = DfsError;
-    fn from_str(text: &str) -> Result<Self, DfsError> {
-        Self::new(text)
-    }
 }
 
 impl fmt::Display for BucketName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
@@ -101,6 +102,11 @@ impl DfsPath {
     pub fn new(bucket: BucketName, key: Key) -> Self {
         Self { bucket, key }
     }
+
+    /// What `to_string` gives, in one allocation.
+    pub fn to_text(&self) -> String {
+        ["/", self.bucket.as_str(), "/", self.key.as_str()].concat()
+    }
 }
 
 /// The longest name that common file systems store.
@@ -131,7 +137,7 @@ pub fn split_path(text: &str) -> Result<(BucketName, &str), DfsError> {
         )
     })?;
     let (bucket, rest) = inner.split_once('/').unwrap_or((inner, ""));
-    Ok((BucketName::new(bucket)?, rest))
+    Ok((bucket.parse()?, rest))
 }
 
 impl FromStr for DfsPath {
@@ -188,6 +194,7 @@ mod tests {
         let path: DfsPath = "/photos/2026//a b".parse().unwrap();
         assert_eq!(path, "dfs://photos/2026//a b".parse().unwrap());
         assert_eq!(path.to_string(), "/photos/2026//a b");
+        assert_eq!(path.to_text(), path.to_string());
         for bad in ["photos/a", "/photos", "/photos/", "//a", "dfs://", "/PH/a"] {
             assert!(bad.parse::<DfsPath>().is_err(), "{bad:?}");
         }
