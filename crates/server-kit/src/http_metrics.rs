@@ -4,10 +4,77 @@
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::Response;
-use metrics::{Label, SharedString};
+use metrics::{Counter, Histogram};
 use tokio::time::Instant;
 
 use crate::GrpcMethods;
+use crate::metrics::Series;
+
+/// By method, then by code.
+static GRPC: Series<String, Series<&'static str, Handles>> = Series::new();
+/// By route, then by method and status.
+static REST: Series<String, Series<(&'static str, u16), Handles>> = Series::new();
+
+type Handles = (Counter, Histogram);
+
+/// One request, from its head to the head of its response. Labels are the patterns of routes and the names of methods that
+/// exist, never text of a caller. So their number is bounded.
+pub(crate) struct Measurement<'m> {
+    target: Target<'m>,
+    start: Instant,
+    _in_flight: InFlight,
+}
+
+enum Target<'m> {
+    Grpc { method: &'m str },
+    Rest { route: Option<MatchedPath>, method: &'static str },
+}
+
+impl<'m> Measurement<'m> {
+    pub fn begin(methods: &'m GrpcMethods, request: &Request) -> Self {
+        let target = if is_grpc(request.headers()) {
+            Target::Grpc { method: methods.find(request.uri().path()).unwrap_or(UNKNOWN_METHOD) }
+        } else {
+            let route = request.extensions().get::<MatchedPath>().cloned();
+            Target::Rest { route, method: method_label(request.method()) }
+        };
+        Self { target, start: Instant::now(), _in_flight: InFlight::new() }
+    }
+
+    pub fn end(self, response: &Response) {
+        let took = self.start.elapsed().as_secs_f64();
+        let record = |(count, seconds): &Handles| {
+            count.increment(1);
+            seconds.record(took);
+        };
+        match self.target {
+            Target::Grpc { method } => {
+                let code =
+                    response.headers().get("grpc-status").map_or(OK, |value| code_name(value.as_bytes()));
+                let register = || {
+                    let labels = [("method", method.to_owned()), ("code", code.to_owned())];
+                    (
+                        metrics::counter!("fs_grpc_requests_total", &labels),
+                        metrics::histogram!("fs_grpc_request_duration_seconds", &labels),
+                    )
+                };
+                GRPC.with(method, Series::new, |codes| codes.with(&code, register, record));
+            }
+            Target::Rest { route, method } => {
+                let (route, status) = (route.as_ref().map_or("none", MatchedPath::as_str), response.status());
+                let register = || {
+                    let labels = [("route", route), ("method", method), ("status", status.as_str())];
+                    let labels = labels.map(|(name, value)| (name, value.to_owned()));
+                    (
+                        metrics::counter!("fs_http_requests_total", &labels),
+                        metrics::histogram!("fs_http_request_duration_seconds", &labels),
+                    )
+                };
+                REST.with(route, Series::new, |all| all.with(&(method, status.as_u16()), register, record));
+            }
+        }
+    }
+}
 
 /// Gives the in-flight count back even when the caller went away in the middle.
 struct InFlight;
@@ -25,36 +92,11 @@ impl Drop for InFlight {
     }
 }
 
-/// Middleware (`axum::middleware::from_fn_with_state`), to be put on with `Router::layer` after all routes are.
-/// Labels are the patterns of routes and the names of methods that exist, never text of a caller. So their number is
-/// bounded.
+/// Half of [`observe::middleware`](crate::observe::middleware), for axum's layers.
 pub async fn middleware(State(methods): State<GrpcMethods>, request: Request, next: Next) -> Response {
-    let grpc = is_grpc(request.headers())
-        .then(|| methods.find(request.uri().path()).unwrap_or(UNKNOWN_METHOD).to_owned());
-    let route = request.extensions().get::<MatchedPath>().cloned();
-    let method = method_label(request.method());
-    let start = Instant::now();
-    let in_flight = InFlight::new();
+    let measurement = Measurement::begin(&methods, &request);
     let response = next.run(request).await;
-    drop(in_flight);
-    let took = start.elapsed().as_secs_f64();
-    match grpc {
-        Some(called) => {
-            let code = response.headers().get("grpc-status").map_or(OK, |value| code_name(value.as_bytes()));
-            let labels = [Label::new("method", called), Label::new("code", code)];
-            metrics::counter!("fs_grpc_requests_total", labels.to_vec()).increment(1);
-            metrics::histogram!("fs_grpc_request_duration_seconds", Vec::from(labels)).record(took);
-        }
-        None => {
-            let route =
-                route.map_or(SharedString::const_str("none"), |route| route.as_str().to_owned().into());
-            let status = crate::metrics::status_label(response.status());
-            let labels =
-                [Label::new("route", route), Label::new("method", method), Label::new("status", status)];
-            metrics::counter!("fs_http_requests_total", labels.to_vec()).increment(1);
-            metrics::histogram!("fs_http_request_duration_seconds", Vec::from(labels)).record(took);
-        }
-    }
+    measurement.end(&response);
     response
 }
 

@@ -24,6 +24,7 @@ use futures::future::BoxFuture;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::net::TcpListener;
 
+pub use crate::series::Series;
 use crate::{Health, Problem, Shutdown, Work, worker};
 
 /// Upper bounds of histograms whose name ends in `_seconds`.
@@ -193,6 +194,10 @@ pub fn install(node: &str, table: &[Metric]) -> Result<Metrics, MetricsError> {
 /// The registry of this process, once there is one.
 pub fn installed() -> Option<Metrics> {
     INSTALLED.get().and_then(|installed| installed.clone().ok())
+}
+
+pub(crate) fn is_installed() -> bool {
+    INSTALLED.get().is_some()
 }
 
 /// The answer to `GET /metrics`.
@@ -397,6 +402,16 @@ mod tests {
 
     #[test]
     fn what_is_recorded_is_rendered() {
+        let series: Series<String, metrics::Counter> = Series::new();
+        let count = |kind: &'static str| {
+            series.with(
+                kind,
+                || metrics::counter!("fs_test_total", "kind" => kind),
+                |count| count.increment(1),
+            );
+        };
+        // A use before the registry exists is lost, and must not silence later ones.
+        count("c");
         let first = std::thread::scope(|scope| {
             let threads: Vec<_> = (0..8).map(|_| scope.spawn(|| install("n1", TABLE))).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect::<Result<Vec<_>, _>>()
@@ -406,11 +421,14 @@ mod tests {
         metrics::counter!("fs_test_total", "kind" => "a").increment(3);
         metrics::counter!("fs_test_total", "kind" => "b", "node" => "n7").increment(1);
         metrics::histogram!("fs_test_seconds").record(0.003);
+        ["c", "d", "c"].into_iter().for_each(count);
         let text = metrics.render();
         for want in [
             "# HELP fs_test_total A test's",
             "fs_test_total{node=\"n1\",kind=\"a\"} 3",
             "fs_test_total{node=\"n7\",kind=\"b\"} 1",
+            "fs_test_total{node=\"n1\",kind=\"c\"} 2",
+            "fs_test_total{node=\"n1\",kind=\"d\"} 1",
             "fs_test_idle{node=\"n1\"} 0",
             "fs_test_seconds_bucket{node=\"n1\",le=\"0.005\"} 1",
             "process_open_fds{node=\"n1\"} ",

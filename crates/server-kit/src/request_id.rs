@@ -4,15 +4,16 @@
 
 use std::fmt;
 use std::future::Future;
+use std::io::Write as _;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::extract::{MatchedPath, Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use dfs_types::{ErrorCode, OsEntropy, RequestId, SystemClock};
+use dfs_types::{BufferedEntropy, ErrorCode, RequestId, SystemClock};
 use futures::FutureExt as _;
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
 use tracing::field::Empty;
 use tracing::{Instrument, Span};
 
@@ -20,42 +21,63 @@ use crate::GrpcMethods;
 use crate::http_metrics::method_label;
 use crate::problem::Problem;
 
-pub const HEADER: &str = "x-request-id";
+pub const HEADER: HeaderName = HeaderName::from_static("x-request-id");
 const MAX_BYTES: usize = 128;
 
 tokio::task_local! {
     static CURRENT: RequestIdText;
 }
 
-/// Request extension, and what [`current`] returns: 1-128 of `A-Z a-z 0-9 . _ -`.
+/// What [`current`] returns: 1-128 of `A-Z a-z 0-9 . _ -`. Clones share the text.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct RequestIdText(Arc<str>);
+pub struct RequestIdText(HeaderValue);
+
+/// The text and its reference count in one allocation. A slice of the caller's header would keep its whole frame alive.
+struct Text {
+    bytes: [u8; MAX_BYTES],
+    length: usize,
+}
+
+impl AsRef<[u8]> for Text {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes[..self.length]
+    }
+}
 
 impl RequestIdText {
     /// A new one: a UUIDv7.
     pub fn generate() -> Self {
-        Self(RequestId::generate(&SystemClock::new(), &OsEntropy).to_string().into())
+        Self::of(&RequestId::generate(&SystemClock::new(), &BufferedEntropy))
     }
 
     /// The caller's, if it is fit for a log line and a header.
     pub fn parse(text: &str) -> Option<Self> {
         let fits = (1..=MAX_BYTES).contains(&text.len())
-            && text.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b));
-        fits.then(|| Self(text.into()))
+            && text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-'));
+        fits.then(|| Self::of(&text))
+    }
+
+    fn of(id: &dyn fmt::Display) -> Self {
+        let mut bytes = [0; MAX_BYTES];
+        let mut free = &mut bytes[..];
+        write!(free, "{id}").expect("a request id fits");
+        let length = MAX_BYTES - free.len();
+        let value = HeaderValue::from_maybe_shared(Bytes::from_owner(Text { bytes, length }));
+        Self(value.expect("a request id is made of header characters"))
     }
 
     pub fn as_str(&self) -> &str {
-        &self.0
+        std::str::from_utf8(self.0.as_bytes()).expect("a request id is ASCII")
     }
 
-    fn header(&self) -> HeaderValue {
-        HeaderValue::from_str(&self.0).expect("a request id is made of header characters")
+    pub fn header(&self) -> HeaderValue {
+        self.0.clone()
     }
 }
 
 impl fmt::Display for RequestIdText {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(self.as_str())
     }
 }
 
@@ -66,13 +88,17 @@ pub fn current() -> Option<RequestIdText> {
 }
 
 /// Runs `work` as part of the request `id`: in its span, and with [`current`] giving the id.
-pub async fn scope<T>(id: RequestIdText, work: impl Future<Output = T>) -> T {
+pub fn scope<T>(id: RequestIdText, work: impl Future<Output = T>) -> impl Future<Output = T> {
     let span = tracing::info_span!("request", request_id = id.as_str());
-    scope_in(span, id, work).await
+    scope_in(span, id, work)
 }
 
 /// Not an `async fn`, whose future would hold `work` twice.
-fn scope_in<T>(span: Span, id: RequestIdText, work: impl Future<Output = T>) -> impl Future<Output = T> {
+pub(crate) fn scope_in<T>(
+    span: Span,
+    id: RequestIdText,
+    work: impl Future<Output = T>,
+) -> impl Future<Output = T> {
     CURRENT.scope(id, work.instrument(span))
 }
 
@@ -80,7 +106,7 @@ fn scope_in<T>(span: Span, id: RequestIdText, work: impl Future<Output = T>) -> 
 const USERS_CALLS: [&str; 2] = ["/dfs.v1.Metadata/", "/v1/"];
 
 /// The span of a request that came from outside, the child of its caller's.
-fn span_of(id: &RequestIdText, request: &Request, methods: &GrpcMethods) -> Span {
+pub(crate) fn span_of(id: &RequestIdText, request: &Request, methods: &GrpcMethods) -> Span {
     if !traces::on() {
         return tracing::info_span!("request", request_id = id.as_str());
     }
@@ -138,7 +164,6 @@ pub async fn middleware(State(methods): State<GrpcMethods>, mut request: Request
     let given = request.headers().get(HEADER).and_then(|value| value.to_str().ok());
     let id = given.and_then(RequestIdText::parse).unwrap_or_else(RequestIdText::generate);
     request.headers_mut().insert(HEADER, id.header());
-    request.extensions_mut().insert(id.clone());
     let span = span_of(&id, &request, &methods);
     let mut response = scope_in(span, id.clone(), async {
         match AssertUnwindSafe(next.run(request)).catch_unwind().await {
@@ -162,49 +187,6 @@ pub async fn middleware(State(methods): State<GrpcMethods>, mut request: Request
 #[cfg(test)]
 mod tests {
     use super::*;
-    use axum::Router;
-    use axum::body::Body;
-    use axum::routing::get;
-    use tower::ServiceExt;
-
-    async fn check(given: Option<&str>) -> (String, String) {
-        let router = Router::new()
-            .route("/", get(|| async { current().map_or(String::new(), |id| id.to_string()) }))
-            .layer(axum::middleware::from_fn_with_state(GrpcMethods::default(), middleware));
-        let mut request = Request::builder().uri("/");
-        if let Some(id) = given {
-            request = request.header(HEADER, id);
-        }
-        let response = router.oneshot(request.body(Body::empty()).unwrap()).await.unwrap();
-        let echoed = response.headers()[HEADER].to_str().unwrap().to_owned();
-        let body = axum::body::to_bytes(response.into_body(), 1024).await.unwrap();
-        (echoed, String::from_utf8(body.to_vec()).unwrap())
-    }
-
-    #[tokio::test]
-    async fn a_fit_id_is_kept_and_another_replaced() {
-        assert_eq!(check(Some("abc-1")).await, ("abc-1".to_owned(), "abc-1".to_owned()));
-        for bad in [None, Some(""), Some("a b"), Some("a\"b"), Some(&*"x".repeat(129))] {
-            let (echoed, seen) = check(bad).await;
-            assert_eq!(echoed, seen);
-            assert_eq!(echoed.len(), 36, "{bad:?} gave {echoed}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_panic_is_a_problem_with_the_id() {
-        async fn broken() -> &'static str {
-            panic!("on purpose")
-        }
-        let layer = axum::middleware::from_fn_with_state(GrpcMethods::default(), middleware);
-        let router = Router::new().route("/", get(broken)).layer(layer);
-        let request = Request::get("/").header(HEADER, "r-7").body(Body::empty()).unwrap();
-        let response = router.oneshot(request).await.unwrap();
-        assert_eq!((response.status().as_u16(), &response.headers()[HEADER]), (500, &"r-7".parse().unwrap()));
-        let body = axum::body::to_bytes(response.into_body(), 1024).await.unwrap();
-        let document: serde_json::Value = serde_json::from_slice(&body).unwrap();
-        assert_eq!((&document["code"], &document["request_id"]), (&"internal".into(), &"r-7".into()));
-    }
 
     #[tokio::test]
     async fn the_id_goes_on_to_the_next_server() {

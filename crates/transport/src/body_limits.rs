@@ -8,6 +8,7 @@
 //! A request takes memory before any byte of its body has come. So it counts with its head and [`REQUEST_BYTES`] from the
 //! beginning.
 
+use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,7 +19,6 @@ use std::time::Duration;
 use admission::{DynamicThreshold, network_of};
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{ConnectInfo, Request};
-use axum::middleware::Next;
 use axum::response::Response;
 use dfs_types::limits::{
     BODY_DEADLINE_MS, HTTP2_STREAM_WINDOW_BYTES, MAX_BODY_BYTES_IN_FLIGHT, REQUEST_BUFFER_BYTES,
@@ -26,6 +26,7 @@ use dfs_types::limits::{
 };
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use tokio::time::{Instant, Sleep, sleep_until};
+use tower::Service;
 
 use crate::body::{NextFrame, Observed};
 
@@ -88,13 +89,30 @@ impl BodyLimits {
     pub async fn run(
         &self,
         request: Request,
-        next: Next,
+        mut next: impl Service<Request, Response = Response, Error = Infallible>,
         user: Option<PrincipalId>,
+    ) -> Result<Response, DfsError> {
+        let next = move |request| async move {
+            let Ok(response) = next.call(request).await;
+            response
+        };
+        self.run_with(request, user, next).await
+    }
+
+    /// The same with a function in place of a middleware's `Next`.
+    ///
+    /// # Errors
+    /// Those of [`run`](Self::run).
+    pub async fn run_with<F: Future<Output = Response>>(
+        &self,
+        request: Request,
+        user: Option<PrincipalId>,
+        next: impl FnOnce(Request) -> F,
     ) -> Result<Response, DfsError> {
         let held = Arc::new(self.hold(&request, user)?);
         let body = Arc::clone(&held);
         let request = request.map(|inner| Body::new(bounded(inner, body)));
-        let response = next.run(request).await;
+        let response = next(request).await;
         match held.end.get() {
             Some(error) => Err(error.clone()),
             None => Ok(response),
@@ -191,7 +209,7 @@ mod tests {
     use super::*;
     use axum::Router;
     use axum::extract::State;
-    use axum::middleware::from_fn_with_state;
+    use axum::middleware::{Next, from_fn_with_state};
     use axum::routing::post;
     use futures::StreamExt;
     use http::StatusCode;
