@@ -9,7 +9,7 @@ use dfs_types::Position;
 use crate::kv::{Space, WriteSet};
 use crate::rows::chunks::Chunks;
 use crate::rows::meta::{AppliedMeta, Field};
-use crate::rows::{self, ChunkKey, Row as _};
+use crate::rows::{self, ChunkKey, KeyBytes};
 
 /// 7 MiB at most. The leader reads the journal every second.
 const CAPACITY: usize = 1 << 17;
@@ -27,9 +27,9 @@ struct Entries {
 impl ChunkJournal {
     /// To be called for each batch of applied entries, before any view shows it.
     pub fn record(&self, writes: &WriteSet) {
-        let kind = Chunks::KIND as u8;
-        let chunks = writes.map.range((Space::State, vec![kind])..(Space::State, vec![kind + 1]));
-        let mut keys = chunks.filter_map(|((_, key), _)| rows::decode_key::<Chunks>(key).ok()).peekable();
+        let mut keys = rows::written::<Chunks>(writes)
+            .filter_map(|(key, _)| rows::decode_key::<Chunks>(key).ok())
+            .peekable();
         let Some(position) = keys.peek().and_then(|_| last_position(writes)) else { return };
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         for key in keys {
@@ -58,8 +58,8 @@ impl ChunkJournal {
 }
 
 fn last_position(writes: &WriteSet) -> Option<u64> {
-    let key = (Space::State, rows::key_bytes::<AppliedMeta>(&Field));
-    let (_, applied) = rows::decode::<AppliedMeta>(&key.1, writes.map.get(&key)?.as_ref()?).ok()?;
+    let key = KeyBytes::of::<AppliedMeta>(&Field);
+    let (_, applied) = rows::decode::<AppliedMeta>(&key, writes.get(Space::State, &key)??).ok()?;
     Some(applied.position)
 }
 

@@ -3,6 +3,8 @@
 //! Nothing here writes to the store. Apply returns a [`WriteSet`], and the owner of the store commits it as one
 //! batch. The store is RocksDB in metadata-server and [`MemoryKv`] in tests.
 
+use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
@@ -67,6 +69,46 @@ impl<T: KvRead + ?Sized> KvRead for &T {
     }
 }
 
+/// What the maps here are ordered by. With it they are searched for a borrowed key, which need not be copied.
+trait SpacedKey {
+    fn parts(&self) -> (Space, &[u8]);
+}
+
+impl<K: AsRef<[u8]>> SpacedKey for (Space, K) {
+    fn parts(&self) -> (Space, &[u8]) {
+        (self.0, self.1.as_ref())
+    }
+}
+
+impl<'a> Borrow<dyn SpacedKey + 'a> for (Space, Vec<u8>) {
+    fn borrow(&self) -> &(dyn SpacedKey + 'a) {
+        self
+    }
+}
+
+impl PartialEq for dyn SpacedKey + '_ {
+    fn eq(&self, other: &Self) -> bool {
+        self.parts() == other.parts()
+    }
+}
+
+impl Eq for dyn SpacedKey + '_ {}
+
+impl PartialOrd for dyn SpacedKey + '_ {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Ord for dyn SpacedKey + '_ {
+    fn cmp(&self, other: &Self) -> Ordering {
+        self.parts().cmp(&other.parts())
+    }
+}
+
+/// A key, and its value or None to delete it.
+pub type Write<'a> = (&'a [u8], Option<&'a Bytes>);
+
 /// What to write: a value, or None to delete. Ordered, so that its encoding is canonical.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct WriteSet {
@@ -90,18 +132,46 @@ impl WriteSet {
         self.map.len()
     }
 
+    /// None: the key is not written. Some(None): it is deleted.
+    pub fn get(&self, space: Space, key: &[u8]) -> Option<Option<&Bytes>> {
+        self.map.get(&(space, key) as &dyn SpacedKey).map(Option::as_ref)
+    }
+
+    /// The writes with `from <= key < to`, in key order.
+    pub fn range<'a>(
+        &'a self,
+        space: Space,
+        from: &[u8],
+        to: &[u8],
+    ) -> impl Iterator<Item = Write<'a>> + use<'a> {
+        let (from, to) = ((space, from), (space, to.max(from)));
+        let bounds = (Bound::Included(&from as &dyn SpacedKey), Bound::Excluded(&to as &dyn SpacedKey));
+        self.map.range::<dyn SpacedKey, _>(bounds).map(|((_, key), value)| (key.as_slice(), value.as_ref()))
+    }
+
     /// Adds everything that `later` writes.
     pub fn absorb(&mut self, later: WriteSet) {
-        self.map.extend(later.map);
+        if self.is_empty() {
+            *self = later;
+        } else {
+            self.map.extend(later.map);
+        }
     }
 
     /// The BLAKE3 hash of the canonical encoding.
     pub fn digest(&self) -> [u8; 32] {
-        let mut hasher = blake3::Hasher::new();
-        self.canonical(|piece| {
-            hasher.update(piece);
-        });
-        *hasher.finalize().as_bytes()
+        self.digest_after(&[])
+    }
+
+    /// The BLAKE3 hash of `before` and the canonical encoding. It gets them in one piece, because only then does it hash
+    /// several chunks at once.
+    pub fn digest_after(&self, before: &[u8]) -> [u8; 32] {
+        let mut length = before.len();
+        self.canonical(|piece| length += piece.len());
+        let mut bytes = Vec::with_capacity(length);
+        bytes.extend_from_slice(before);
+        self.canonical(|piece| bytes.extend_from_slice(piece));
+        blake3::hash(&bytes).into()
     }
 
     /// Hands the canonical encoding, piece by piece, to `sink`: for each write in key order: space
@@ -158,15 +228,16 @@ impl<'a> Overlay<'a> {
 
 impl KvRead for Overlay<'_> {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        // To look up a borrowed key, the map would need a key type of its own. The copy is only a few dozen
-        // bytes.
-        match self.writes.map.get(&(space, key.to_vec())) {
-            Some(written) => Ok(written.clone()),
+        match self.writes.get(space, key) {
+            Some(written) => Ok(written.cloned()),
             None => self.base.get(space, key),
         }
     }
 
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
+        if limit > 0 && from < to && self.writes.range(space, from, to).next().is_none() {
+            return self.base.scan(space, from, to, limit);
+        }
         let mut out = Vec::new();
         let mut start = from.to_vec();
         let mut read = 0usize;
@@ -186,25 +257,24 @@ impl KvRead for Overlay<'_> {
                 end.push(0);
                 end
             };
-            let bounds = (Bound::Included((space, start.clone())), Bound::Excluded((space, end.clone())));
-            let mut above = self.writes.map.range(bounds).peekable();
+            let mut above = self.writes.range(space, &start, &end).peekable();
             let mut below = below.into_iter().peekable();
             while out.len() < limit {
                 let take_above = match (above.peek(), below.peek()) {
                     (None, None) => break,
                     (Some(_), None) => true,
                     (None, Some(_)) => false,
-                    (Some(((_, written), _)), Some((stored, _))) => {
-                        if written.as_slice() == stored.as_ref() {
+                    (Some(&(written, _)), Some((stored, _))) => {
+                        if *written == stored[..] {
                             below.next();
                             true
                         } else {
-                            written.as_slice() < stored.as_ref()
+                            *written < stored[..]
                         }
                     }
                 };
                 if take_above {
-                    let ((_, key), value) = above.next().expect("peeked");
+                    let (key, value) = above.next().expect("peeked");
                     if let Some(value) = value {
                         out.push((Bytes::copy_from_slice(key), value.clone()));
                     }
@@ -252,7 +322,7 @@ impl MemoryKv {
 
 impl KvRead for MemoryKv {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
-        Ok(self.map.get(&(space, key.to_vec())).cloned())
+        Ok(self.map.get(&(space, key) as &dyn SpacedKey).cloned())
     }
 
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
@@ -309,6 +379,16 @@ mod tests {
             overlay.delete(Space::State, row.to_be_bytes().to_vec());
         }
         assert!(base.scans.get() < 12 * usize::from(ROWS), "{} scans", base.scans.get());
+    }
+
+    #[test]
+    fn the_digest_is_that_of_the_canonical_encoding() {
+        let mut writes = WriteSet::default();
+        writes.put(Space::Inline, vec![1], Bytes::from_static(b"v"));
+        writes.delete(Space::State, vec![2, 3]);
+        let expected = b"before\0\0\0\0\x02\x02\x03\0\x01\0\0\0\x01\x01\x01\0\0\0\x01v";
+        assert_eq!(writes.digest_after(b"before"), *blake3::hash(expected).as_bytes());
+        assert_eq!(writes.digest(), *blake3::hash(&expected[6..]).as_bytes());
     }
 
     proptest! {

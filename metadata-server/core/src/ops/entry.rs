@@ -64,7 +64,7 @@ pub(crate) fn apply_entry(kv: &dyn KvRead, log_index: u64, entry: &v1::Entry) ->
 
     let before = own::<StateHash>(&mut tx, position, &Field, &mut inconsistent)?;
     let mut writes = tx.into_writes();
-    let hash = chain(&before.hash, &writes);
+    let hash = writes.digest_after(&before.hash);
     let row = v1::HashRow { hash: hash.to_vec().into() };
     writes.put(Space::State, rows::key_bytes::<StateHash>(&Field), rows::encode(&row));
     Ok(Applied { writes, results, inconsistent })
@@ -108,16 +108,6 @@ fn go_past(
     let (writes, _) = inconsistencies::met(&*tx, position.0, error, Vec::new())?;
     tx.absorb(writes);
     Ok(())
-}
-
-/// The next hash of the state: the BLAKE3 hash of the one before and the canonical form of all writes.
-fn chain(before: &[u8], writes: &WriteSet) -> [u8; 32] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(before);
-    writes.canonical(|piece| {
-        hasher.update(piece);
-    });
-    *hasher.finalize().as_bytes()
 }
 
 /// Runs one command, if its request has not run before. Returns what it writes, which includes its stored

@@ -2,6 +2,7 @@
 //! nothing. This command reads the same rows. If one of them is inconsistent, the row that asks for the work is
 //! set aside (`rules/inconsistencies.rs`), and the leader can go on with the rest.
 
+use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_KEY_BYTES;
 
@@ -42,7 +43,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetAside) -> OpResult {
 }
 
 /// Reads the row, and the rows that the leader reads because of it.
-fn read(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> {
+fn read(ctx: &mut Ctx<'_>, key: &[u8], value: &Bytes) -> Result<(), Fault> {
     match Kind::of(key) {
         Some(Kind::Deficit) => read_chunk(ctx, decode::<Deficits>(key, value)?.0.1)?,
         Some(Kind::Recoding) => read_chunk(ctx, decode::<Recodings>(key, value)?.0)?,
@@ -62,7 +63,7 @@ fn read(ctx: &mut Ctx<'_>, key: &[u8], value: &[u8]) -> Result<(), Fault> {
     Ok(())
 }
 
-fn read_row<R: Row>(key: &[u8], value: &[u8]) -> Result<(), RowError> {
+fn read_row<R: Row>(key: &[u8], value: &Bytes) -> Result<(), RowError> {
     decode::<R>(key, value).map(|_| ())
 }
 

@@ -1,14 +1,14 @@
 //! How a row becomes bytes and back, and how rows are read and written.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf as _, Bytes};
 use dfs_types::{
     BucketId, ChunkId, ChunkKey, CredentialId, DfsError, ErrorCode, FileId, Incarnation, LeaseId,
     PrincipalId, RealmId, RequestId, SigningKeyId, UploadId,
 };
 use prost::Message;
 
-use super::Kind;
-use crate::kv::{KvError, KvRead, Overlay, Space};
+use super::{KeyBytes, KeySink, Kind};
+use crate::kv::{KvError, KvRead, Overlay, Space, Write, WriteSet};
 
 /// First byte of every value.
 pub const FORMAT: u8 = 1;
@@ -94,7 +94,7 @@ pub(super) use row;
 
 /// A part of a key. Its bytes sort in the same order as its values.
 pub trait Part: Sized {
-    fn write(&self, out: &mut Vec<u8>);
+    fn write(&self, out: &mut impl KeySink);
     /// Reads the part from the front of `bytes` and removes it there. None if `bytes` does not begin with one.
     fn read(bytes: &mut &[u8]) -> Option<Self>;
 }
@@ -108,7 +108,7 @@ fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
 macro_rules! integers {
     ($($type:ty),*) => {$(
         impl Part for $type {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut impl KeySink) {
                 out.extend_from_slice(&self.to_be_bytes());
             }
             fn read(bytes: &mut &[u8]) -> Option<Self> {
@@ -122,7 +122,7 @@ integers!(u8, u32, u64);
 macro_rules! ids {
     ($($type:ident),*) => {$(
         impl Part for $type {
-            fn write(&self, out: &mut Vec<u8>) {
+            fn write(&self, out: &mut impl KeySink) {
                 out.extend_from_slice(&self.0);
             }
             fn read(bytes: &mut &[u8]) -> Option<Self> {
@@ -146,14 +146,14 @@ ids!(
 );
 
 impl Part for () {
-    fn write(&self, _: &mut Vec<u8>) {}
+    fn write(&self, _: &mut impl KeySink) {}
     fn read(_: &mut &[u8]) -> Option<Self> {
         Some(())
     }
 }
 
 impl<const N: usize> Part for [u8; N] {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         out.extend_from_slice(self);
     }
     fn read(bytes: &mut &[u8]) -> Option<Self> {
@@ -166,7 +166,7 @@ impl<const N: usize> Part for [u8; N] {
 pub struct Tail(pub String);
 
 impl Part for Tail {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         out.extend_from_slice(self.0.as_bytes());
     }
     fn read(bytes: &mut &[u8]) -> Option<Self> {
@@ -181,7 +181,7 @@ impl Part for Tail {
 pub struct Raw(pub Vec<u8>);
 
 impl Part for Raw {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         out.extend_from_slice(&self.0);
     }
     fn read(bytes: &mut &[u8]) -> Option<Self> {
@@ -190,7 +190,7 @@ impl Part for Raw {
 }
 
 impl Part for ChunkKey {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         self.realm.write(out);
         self.chunk.write(out);
     }
@@ -200,7 +200,7 @@ impl Part for ChunkKey {
 }
 
 impl<A: Part, B: Part> Part for (A, B) {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         self.0.write(out);
         self.1.write(out);
     }
@@ -210,7 +210,7 @@ impl<A: Part, B: Part> Part for (A, B) {
 }
 
 impl<A: Part, B: Part, C: Part> Part for (A, B, C) {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         self.0.write(out);
         self.1.write(out);
         self.2.write(out);
@@ -221,32 +221,36 @@ impl<A: Part, B: Part, C: Part> Part for (A, B, C) {
 }
 
 pub fn key_bytes<R: Row>(key: &R::Key) -> Vec<u8> {
-    let mut out = vec![R::KIND as u8];
-    key.write(&mut out);
-    out
+    KeyBytes::of::<R>(key).to_vec()
 }
 
 pub fn encode<M: Message>(value: &M) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + value.encoded_len());
-    out.put_u8(FORMAT);
-    value.encode(&mut out).expect("BytesMut grows");
-    out.freeze()
+    let length = value.encoded_len();
+    if length == 0 {
+        return Bytes::from_static(&[FORMAT]);
+    }
+    let mut out = Vec::with_capacity(1 + length);
+    out.push(FORMAT);
+    value.encode(&mut out).expect("a Vec grows");
+    out.into()
 }
 
-fn decode_value<R: Row>(key: &[u8], bytes: &[u8]) -> Result<R::Value, RowError> {
+/// The value's fields of bytes are slices of `bytes`, and no copies.
+fn decode_value<R: Row>(key: &[u8], mut bytes: Bytes) -> Result<R::Value, RowError> {
     let inconsistent = |what: String| RowError::Inconsistent { key: key.to_vec(), through: Vec::new(), what };
-    match bytes.split_first() {
-        Some((&FORMAT, message)) => {
-            R::Value::decode(message).map_err(|error| inconsistent(format!("it cannot be read: {error}")))
+    match bytes.first().copied() {
+        Some(FORMAT) => {
+            bytes.advance(1);
+            R::Value::decode(bytes).map_err(|error| inconsistent(format!("it cannot be read: {error}")))
         }
-        Some((other, _)) => Err(inconsistent(format!("it has format {other}"))),
+        Some(other) => Err(inconsistent(format!("it has format {other}"))),
         None => Err(inconsistent("it is empty".into())),
     }
 }
 
 /// A whole row from its bytes.
-pub fn decode<R: Row>(key: &[u8], value: &[u8]) -> Result<Pair<R>, RowError> {
-    Ok((decode_key::<R>(key)?, decode_value::<R>(key, value)?))
+pub fn decode<R: Row>(key: &[u8], value: &Bytes) -> Result<Pair<R>, RowError> {
+    Ok((decode_key::<R>(key)?, decode_value::<R>(key, value.clone())?))
 }
 
 pub fn decode_key<R: Row>(key: &[u8]) -> Result<R::Key, RowError> {
@@ -264,9 +268,9 @@ pub fn decode_key<R: Row>(key: &[u8]) -> Result<R::Key, RowError> {
 }
 
 pub fn get<R: Row>(kv: &dyn KvRead, key: &R::Key) -> Result<Option<R::Value>, RowError> {
-    let key = key_bytes::<R>(key);
+    let key = KeyBytes::of::<R>(key);
     match kv.get(R::SPACE, &key)? {
-        Some(bytes) => decode_value::<R>(&key, &bytes).map(Some),
+        Some(bytes) => decode_value::<R>(&key, bytes).map(Some),
         None => Ok(None),
     }
 }
@@ -277,7 +281,7 @@ pub fn must_get<R: Row>(kv: &dyn KvRead, key: &R::Key) -> Result<R::Value, RowEr
 }
 
 pub fn exists<R: Row>(kv: &dyn KvRead, key: &R::Key) -> Result<bool, RowError> {
-    Ok(kv.get(R::SPACE, &key_bytes::<R>(key))?.is_some())
+    Ok(kv.get(R::SPACE, &KeyBytes::of::<R>(key))?.is_some())
 }
 
 pub fn put<R: Row>(tx: &mut Overlay<'_>, key: &R::Key, value: &R::Value) {
@@ -286,6 +290,11 @@ pub fn put<R: Row>(tx: &mut Overlay<'_>, key: &R::Key, value: &R::Value) {
 
 pub fn delete<R: Row>(tx: &mut Overlay<'_>, key: &R::Key) {
     tx.delete(R::SPACE, key_bytes::<R>(key));
+}
+
+/// The rows of `R` that `writes` puts or deletes, in key order.
+pub fn written<R: Row>(writes: &WriteSet) -> impl Iterator<Item = Write<'_>> {
+    writes.range(R::SPACE, &[R::KIND as u8], &[R::KIND as u8 + 1])
 }
 
 /// The smallest byte string that is greater than all strings beginning with `prefix`. The prefix must have a
@@ -303,10 +312,8 @@ pub fn successor(prefix: &[u8]) -> Vec<u8> {
 
 /// The range of all rows of `R` whose key begins with `prefix` (`&()`: all rows).
 pub fn prefix_range<R: Row>(prefix: &impl Part) -> (Vec<u8>, Vec<u8>) {
-    let mut from = vec![R::KIND as u8];
-    prefix.write(&mut from);
-    let to = successor(&from);
-    (from, to)
+    let from = KeyBytes::of::<R>(prefix);
+    (from.to_vec(), successor(&from))
 }
 
 /// Rows with `from <= key bytes < to`, at most `limit`.
@@ -316,7 +323,12 @@ pub fn scan_range<R: Row>(
     to: &[u8],
     limit: usize,
 ) -> Result<Vec<Pair<R>>, RowError> {
-    kv.scan(R::SPACE, from, to, limit)?.iter().map(|(key, value)| decode::<R>(key, value)).collect()
+    let found = kv.scan(R::SPACE, from, to, limit)?;
+    let mut rows = Vec::with_capacity(found.len());
+    for (key, value) in found {
+        rows.push((decode_key::<R>(&key)?, decode_value::<R>(&key, value)?));
+    }
+    Ok(rows)
 }
 
 /// Up to `limit` rows whose key begins with `prefix`, and only those behind `after` if that is given.
@@ -330,10 +342,11 @@ pub fn scan<R: Row>(
     scan_range::<R>(kv, &from, &to, limit)
 }
 
-fn range_after<R: Row>(prefix: &impl Part, after: Option<&R::Key>) -> (Vec<u8>, Vec<u8>) {
-    let (mut from, to) = prefix_range::<R>(prefix);
+fn range_after<R: Row>(prefix: &impl Part, after: Option<&R::Key>) -> (KeyBytes, Vec<u8>) {
+    let mut from = KeyBytes::of::<R>(prefix);
+    let to = successor(&from);
     if let Some(after) = after {
-        from = key_bytes::<R>(after);
+        from = KeyBytes::of::<R>(after);
         from.push(0);
     }
     (from, to)
@@ -351,7 +364,10 @@ pub fn scan_each<R: Row>(
 ) -> Result<Vec<PairOrError<R>>, RowError> {
     let (from, to) = range_after::<R>(prefix, after);
     let found = kv.scan(R::SPACE, &from, &to, limit)?;
-    found.iter().map(|(key, value)| Ok((decode_key::<R>(key)?, decode_value::<R>(key, value)))).collect()
+    found
+        .into_iter()
+        .map(|(key, value)| Ok((decode_key::<R>(&key)?, decode_value::<R>(&key, value))))
+        .collect()
 }
 
 /// The first row whose key begins with `prefix`.

@@ -5,6 +5,7 @@ use dfs_proto::v1;
 
 use super::Part;
 use super::codec::row;
+use super::key::KeySink;
 
 row!(
     /// The cluster's identity and feature level.
@@ -31,7 +32,7 @@ row!(
 pub struct Field<const N: u8>;
 
 impl<const N: u8> Part for Field<N> {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         out.push(N);
     }
     fn read(bytes: &mut &[u8]) -> Option<Self> {

@@ -30,6 +30,7 @@ pub mod heads;
 pub mod incarnations;
 pub mod inconsistencies;
 pub mod inline;
+mod key;
 pub mod key_uses;
 pub mod lifecycles;
 pub mod links;
@@ -59,8 +60,9 @@ pub mod websites;
 
 pub use codec::{
     FORMAT, Pair, Part, Raw, Row, RowError, Tail, decode, decode_key, delete, encode, exists, first, get,
-    key_bytes, must_get, prefix_range, put, scan, scan_each, scan_range, successor,
+    key_bytes, must_get, prefix_range, put, scan, scan_each, scan_range, successor, written,
 };
+pub use key::{KeyBytes, KeySink};
 
 pub use dfs_types::ChunkKey;
 
@@ -225,6 +227,6 @@ pub(crate) mod testing {
         assert_eq!(decode::<R>(&k, &v).unwrap(), (key, value));
         let other_kind: Vec<u8> = std::iter::once(0xfe).chain(k[1..].iter().copied()).collect();
         assert!(decode::<R>(&other_kind, &v).is_err(), "a key of another kind is refused");
-        assert!(decode::<R>(&k, &[2]).is_err(), "an unknown format is refused");
+        assert!(decode::<R>(&k, &bytes::Bytes::from_static(&[2])).is_err(), "an unknown format is refused");
     }
 }

@@ -4,6 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, CredentialId};
 
 use super::codec::{Part, Tail, row};
+use super::key::KeySink;
 use super::versions::Newest;
 
 /// (bucket, prefix that ends with a slash).
@@ -27,7 +28,7 @@ row!(
 pub struct Terminated(pub String);
 
 impl Part for Terminated {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         out.extend_from_slice(self.0.as_bytes());
         out.push(0);
     }

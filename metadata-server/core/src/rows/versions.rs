@@ -5,6 +5,7 @@ use dfs_types::FileId;
 
 use super::Part;
 use super::codec::row;
+use super::key::KeySink;
 
 row!(
     /// (file, inverted version), so that the newest comes first.
@@ -15,7 +16,7 @@ row!(
 pub struct Newest(pub u64);
 
 impl Part for Newest {
-    fn write(&self, out: &mut Vec<u8>) {
+    fn write(&self, out: &mut impl KeySink) {
         (!self.0).write(out);
     }
     fn read(bytes: &mut &[u8]) -> Option<Self> {

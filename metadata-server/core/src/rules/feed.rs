@@ -18,7 +18,7 @@ use crate::rows::feed::{FeedEntries, Feeds};
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
 use crate::rows::uploads::Uploads;
-use crate::rows::{self, Row, RowError, Tail};
+use crate::rows::{self, RowError, Tail};
 
 /// The key of an entry, and the format byte of its value.
 const ENTRY_OVERHEAD_BYTES: u64 = 26;
@@ -35,7 +35,7 @@ pub(crate) fn record(
     let sets_attributes =
         matches!(kind, Kind::SetTags(_) | Kind::SetFileAccess(_) | Kind::SetLock(_) | Kind::SetAttributes(_));
     let deletes = matches!(kind, Kind::DeleteFile(_) | Kind::ExpireObjects(_));
-    if !sets_attributes && !deletes && written_heads(ctx.writes()).next().is_none() {
+    if !sets_attributes && !deletes && rows::written::<Heads>(ctx.writes()).next().is_none() {
         return Ok(());
     }
     let level = features::level(before)?;
@@ -118,19 +118,11 @@ pub(crate) fn renames(entry: &v1::FeedEntryRow) -> impl Iterator<Item = (&v1::He
     old.iter().zip(new)
 }
 
-fn written_heads(writes: &WriteSet) -> impl Iterator<Item = (&[u8], Option<&Bytes>)> {
-    let (from, to) = rows::prefix_range::<Heads>(&());
-    writes
-        .map
-        .range((Heads::SPACE, from)..(Heads::SPACE, to))
-        .map(|((_, key), value)| (&key[..], value.as_ref()))
-}
-
 /// The names whose heads a command has written, and whether each has a live file now.
 pub(crate) fn changed_names(
     writes: &WriteSet,
 ) -> impl Iterator<Item = Result<((BucketId, Tail), bool), RowError>> {
-    written_heads(writes).map(|(key, value)| match value {
+    rows::written::<Heads>(writes).map(|(key, value)| match value {
         Some(value) => rows::decode::<Heads>(key, value).map(|(name, head)| (name, !head.deleted)),
         None => Ok((rows::decode_key::<Heads>(key)?, false)),
     })
@@ -138,7 +130,7 @@ pub(crate) fn changed_names(
 
 fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, RowError> {
     let mut changed = ChangesByBucket::new();
-    for (key, value) in written_heads(ctx.writes()) {
+    for (key, value) in rows::written::<Heads>(ctx.writes()) {
         let (name, new) = match value {
             Some(value) => rows::decode::<Heads>(key, value)?,
             None => (rows::decode_key::<Heads>(key)?, v1::HeadRow { deleted: true, ..Default::default() }),

@@ -71,9 +71,7 @@ fn keeps_shares(kind: &Kind) -> bool {
 
 /// The keys of the rows of one kind that the command has written or deleted.
 pub(super) fn written<R: Row>(ctx: &Ctx<'_>) -> Result<Vec<R::Key>, RowError> {
-    let (from, to) = rows::prefix_range::<R>(&());
-    let writes = ctx.writes().map.range((R::SPACE, from)..(R::SPACE, to));
-    writes.map(|((_, key), _)| rows::decode_key::<R>(key)).collect()
+    rows::written::<R>(ctx.writes()).map(|(key, _)| rows::decode_key::<R>(key)).collect()
 }
 
 fn key_changes(
