@@ -7,7 +7,7 @@ use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, Position};
 
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
-use crate::ops::ctx::Fault;
+use crate::ops::ctx::{Fault, NO_FACTS};
 pub use crate::rules::features::{
     LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, require_level,
 };
@@ -64,8 +64,8 @@ pub fn permit(kv: &dyn KvRead, command: &v1::Command) -> Result<(), DfsError> {
 /// Whether the command would make the state grow, so that it must not be proposed while a disk is down to its reserve.
 pub fn adds_data(kv: &dyn KvRead, command: &v1::Command) -> Result<bool, DfsError> {
     let Some(kind) = &command.kind else { return Ok(false) };
-    let facts = command.facts.clone().unwrap_or_default();
-    crate::ops::kind_adds_data(&crate::ops::Proposal { kv, facts: &facts }, kind)
+    let facts = command.facts.as_ref().unwrap_or(&*NO_FACTS);
+    crate::ops::kind_adds_data(&crate::ops::Proposal { kv, facts }, kind)
 }
 
 /// The state as it would be if this command came right after `applied`, or why it would be refused. Nothing is written.

@@ -1,10 +1,12 @@
 //! What a command can read and change while it is applied.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-use dfs_types::{CredentialId, DfsError, ErrorCode, Incarnation, PrincipalId};
+use dfs_types::{BucketId, CredentialId, DfsError, ErrorCode, Incarnation, PrincipalId};
 
 use crate::authz::{
     self, AccessRequest, Action, Decision, EVERYONE, Horizon, S3Action, Target, Viewer, authorize,
@@ -13,10 +15,11 @@ use crate::authz::{
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::query::{self, ChunkView};
 use crate::rights::{self, Caller, Operation};
+use crate::rows::buckets::Buckets;
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
-use crate::rows::meta::{Clock, ClusterMeta, Counters, Field};
+use crate::rows::meta::{Clock, Counters, Field};
 use crate::rows::nodes::Nodes;
-use crate::rows::{self, ChunkKey, Row, RowError};
+use crate::rows::{self, ChunkKey, Kind, Row, RowError};
 use crate::rules::features;
 use crate::rules::recheck::DeficitChange;
 use crate::rules::roster::{Holder, Roster};
@@ -53,6 +56,9 @@ impl From<KvError> for Fault {
     }
 }
 
+/// Those of a command that has none.
+pub(crate) static NO_FACTS: LazyLock<v1::RequestFacts> = LazyLock::new(v1::RequestFacts::default);
+
 pub(crate) type OpResult = Result<v1::CommandResult, Fault>;
 
 /// Refuses the command with this error.
@@ -75,6 +81,9 @@ pub(crate) struct Ctx<'a> {
     /// None: the cluster itself.
     viewer: Option<Viewer>,
     pub clock: v1::ClockRow,
+    /// These two are forgotten when a row of their kind is written.
+    feature_level: Cell<Option<u32>>,
+    bucket_owner: Cell<Option<(BucketId, PrincipalId)>>,
     counters: v1::CountersRow,
     counters_changed: bool,
     incarnations: BTreeMap<u32, v1::IncarnationRow>,
@@ -118,6 +127,8 @@ impl<'a> Ctx<'a> {
             clock: rows::get::<Clock>(base, &Field)?.unwrap_or_default(),
             counters: rows::get::<Counters>(base, &Field)?.unwrap_or_default(),
             counters_changed: false,
+            feature_level: Cell::default(),
+            bucket_owner: Cell::default(),
             incarnations: BTreeMap::new(),
             roster: Roster::default(),
             incarnation_numbers: BTreeMap::new(),
@@ -168,8 +179,8 @@ impl<'a> Ctx<'a> {
     }
 
     /// What policies and access lists look at in the caller's request.
-    pub fn facts(&self) -> v1::RequestFacts {
-        self.viewer.as_ref().map(|viewer| viewer.facts().clone()).unwrap_or_default()
+    pub fn facts(&self) -> &v1::RequestFacts {
+        self.viewer.as_ref().map_or(&*NO_FACTS, Viewer::facts)
     }
 
     /// See [`Viewer::has_link`].
@@ -204,7 +215,21 @@ impl<'a> Ctx<'a> {
     /// The cluster's feature level. A rule that changes how an existing command is applied holds only from
     /// its level on, because members of two releases apply the same log during an upgrade.
     pub fn feature_level(&self) -> Result<u32, RowError> {
-        Ok(self.get::<ClusterMeta>(&Field)?.map_or(0, |row| row.feature_level))
+        let level = self.feature_level.get().map_or_else(|| features::level(&self.tx), Ok)?;
+        self.feature_level.set(Some(level));
+        Ok(level)
+    }
+
+    /// None: there is no such bucket.
+    pub fn owner_of(&self, bucket: BucketId) -> Result<Option<PrincipalId>, RowError> {
+        if let Some((_, owner)) = self.bucket_owner.get().filter(|(known, _)| *known == bucket) {
+            return Ok(Some(owner));
+        }
+        let Some(row) = self.get::<Buckets>(&bucket)? else { return Ok(None) };
+        let owner = PrincipalId::from_slice(&row.owner)
+            .map_err(|error| RowError::inconsistent_row::<Buckets>(&bucket, error.to_string()))?;
+        self.bucket_owner.set(Some((bucket, owner)));
+        Ok(Some(owner))
     }
 
     /// What the command has written so far.
@@ -241,11 +266,21 @@ impl<'a> Ctx<'a> {
     }
 
     pub fn put<R: Row>(&mut self, key: &R::Key, value: &R::Value) {
+        self.forget(R::KIND);
         rows::put::<R>(&mut self.tx, key, value);
     }
 
     pub fn delete<R: Row>(&mut self, key: &R::Key) {
+        self.forget(R::KIND);
         rows::delete::<R>(&mut self.tx, key);
+    }
+
+    fn forget(&self, written: Kind) {
+        match written {
+            Kind::Meta => self.feature_level.set(None),
+            Kind::Bucket => self.bucket_owner.set(None),
+            _ => {}
+        }
     }
 
     /// The counters, for changing them.
@@ -276,6 +311,14 @@ impl<'a> Ctx<'a> {
 
     pub fn holder(&mut self, number: u32) -> Result<&Holder, RowError> {
         self.roster.holder(&self.tx, number)
+    }
+
+    /// Several at once.
+    pub fn holders(
+        &mut self,
+        numbers: impl Iterator<Item = u32> + Clone,
+    ) -> Result<impl Iterator<Item = &Holder>, RowError> {
+        self.roster.holders(&self.tx, numbers)
     }
 
     /// A chunk as queries see it, if it had this row.

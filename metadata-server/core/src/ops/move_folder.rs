@@ -41,7 +41,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::MoveFolder) -> OpResult {
     };
     rename_prefix::refuse_left_grants(ctx, &rename, bucket_id, &bucket, &entered, &mut 0)?;
 
-    let facts = v1::RequestFacts { compared_tags: Vec::new(), source: None, ..ctx.facts() };
+    let facts = v1::RequestFacts { compared_tags: Vec::new(), source: None, ..ctx.facts().clone() };
     let row = v1::FolderMoveRow {
         from: c.from.clone(),
         to: c.to.clone(),

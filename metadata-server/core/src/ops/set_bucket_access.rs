@@ -58,7 +58,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
                 ListTarget { owner: &bucket.owner, bucket_owner: None, ownership: rules.ownership() };
             let list = match &c.list {
                 Some(list) => lists::written(list, &list_target)?,
-                None => lists::asked(&ctx.facts(), &list_target)?,
+                None => lists::asked(ctx.facts(), &list_target)?,
             };
             if let Some(list) = &list {
                 access_lists::check_grantees(ctx, &bucket, &rules, list)?;

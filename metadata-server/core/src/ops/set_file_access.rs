@@ -45,7 +45,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetFileAccess) -> OpResult {
         ListTarget { owner: &owner, bucket_owner: Some(&bucket.owner), ownership: rules.ownership() };
     let list = match &c.list {
         Some(list) => lists::written(list, &list_target)?,
-        None => lists::asked(&ctx.facts(), &list_target)?,
+        None => lists::asked(ctx.facts(), &list_target)?,
     };
     if let Some(list) = &list {
         access_lists::check_grantees(ctx, &bucket, &rules, list)?;

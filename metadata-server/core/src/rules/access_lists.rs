@@ -73,9 +73,9 @@ pub(crate) fn for_new_bucket(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::Bucke
     if !facts.by_s3 || ctx.feature_level()? < RELEASE_0_5 {
         return Ok(());
     }
-    let ownership = lists::ownership_asked(&facts)?;
+    let ownership = lists::ownership_asked(facts)?;
     let list_target = ListTarget { owner: &bucket.owner, bucket_owner: None, ownership };
-    let list = lists::asked(&facts, &list_target)?;
+    let list = lists::asked(facts, &list_target)?;
     if list.is_none() && ownership == ObjectOwnership::Unspecified {
         return Ok(());
     }
@@ -102,7 +102,7 @@ pub(crate) fn asked(
         bucket_owner: Some(&bucket.owner),
         ownership: rules.ownership(),
     };
-    let Some(mut list) = lists::asked(&facts, &list_target)? else { return Ok(None) };
+    let Some(mut list) = lists::asked(facts, &list_target)? else { return Ok(None) };
     if ctx.is_stranger() {
         // All strangers have one id, so the writer gets no rights. Otherwise every other stranger would have them too.
         list.grants.retain(|grant| grant.right() != ListedRight::All);

@@ -74,14 +74,12 @@ pub(crate) fn note_location(row: &mut v1::ChunkRow, number: u32, epoch: u64) {
 pub(crate) fn counting(ctx: &mut Ctx<'_>, row: &v1::ChunkRow) -> Result<(u32, usize), RowError> {
     let mut domains = BTreeSet::new();
     let mut copies = 0;
-    for location in row.locations.iter().filter(|location| !location.doubted) {
-        let holder = ctx.holder(location.incarnation_number)?;
-        if holder.counts() {
-            copies += 1;
-            if !domains.contains(&holder.domain) {
-                domains.insert(holder.domain.clone());
-            }
-        }
+    let listed = row.locations.iter().filter(|location| !location.doubted);
+    for holder in
+        ctx.holders(listed.map(|location| location.incarnation_number))?.filter(|holder| holder.counts())
+    {
+        copies += 1;
+        domains.insert(holder.domain.as_str());
     }
     Ok((copies, domains.len()))
 }

@@ -47,12 +47,12 @@ pub(super) fn of_command(
 /// The writer's address, and the rest of what is kept of the request. That would more than double the size of an entry, so
 /// only buckets with notification rules get it.
 pub(super) fn source(ctx: &Ctx<'_>, bucket: BucketId) -> Result<(Bytes, Option<v1::RequestSource>), Fault> {
-    let v1::RequestFacts { address, source, .. } = ctx.facts();
-    let Some(source) = source else { return Ok((address, None)) };
+    let address = ctx.facts().address.clone();
+    let Some(source) = &ctx.facts().source else { return Ok((address, None)) };
     if rows::exists::<Notifications>(ctx.kv(), &bucket)? {
-        return Ok((address, Some(source)));
+        return Ok((address, Some(source.clone())));
     }
-    let v1::RequestSource { form, copy, .. } = source;
+    let (form, copy) = (source.form, source.copy);
     Ok((address, (form || copy).then(|| v1::RequestSource { form, copy, ..Default::default() })))
 }
 

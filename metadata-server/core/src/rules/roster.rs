@@ -67,6 +67,22 @@ impl Roster {
         }
     }
 
+    /// Several at once.
+    pub fn holders<'a, I>(
+        &'a mut self,
+        kv: &dyn KvRead,
+        numbers: I,
+    ) -> Result<impl Iterator<Item = &'a Holder> + use<'a, I>, RowError>
+    where
+        I: Iterator<Item = u32> + Clone,
+    {
+        for number in numbers.clone() {
+            self.holder(kv, number)?;
+        }
+        let known = &self.incarnations;
+        Ok(numbers.map(move |number| &known[&number]))
+    }
+
     /// Forgets what it knows, after a command changed a node.
     pub fn clear(&mut self) {
         self.incarnations.clear();
@@ -75,14 +91,15 @@ impl Roster {
 
 fn load(kv: &dyn KvRead, number: u32) -> Result<Holder, RowError> {
     let row = rows::must_get::<Incarnations>(kv, &number)?;
-    let node = rows::get::<Nodes>(kv, &Tail(row.node_id.clone()))?.unwrap_or_default();
+    let name = Tail(row.node_id);
+    let node = rows::get::<Nodes>(kv, &name)?.unwrap_or_default();
     let incarnation = Incarnation::from_slice(&row.id)
         .map_err(|error| RowError::inconsistent(Kind::Incarnation, error.to_string()))?;
     let current = !row.retired && node.incarnation_number == number;
     let state = if current { node.state() } else { v1::NodeState::Removed };
     Ok(Holder {
         number,
-        node_id: row.node_id,
+        node_id: name.0,
         incarnation,
         address: node.address,
         domain: node.domain,

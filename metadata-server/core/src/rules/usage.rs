@@ -227,10 +227,7 @@ fn change<'c>(ctx: &'c mut Ctx<'_>, account: Account) -> Result<&'c mut Change, 
 /// The accounts of a bucket: its own, and that of its owner. None if it is gone, because files that had lost their
 /// names expire later than their bucket.
 fn accounts_of(ctx: &Ctx<'_>, bucket: BucketId) -> Result<Option<[Account; 2]>, RowError> {
-    let Some(row) = ctx.get::<Buckets>(&bucket)? else { return Ok(None) };
-    let owner = PrincipalId::from_slice(&row.owner)
-        .map_err(|error| RowError::inconsistent_row::<Buckets>(&bucket, error.to_string()))?;
-    Ok(Some([Account::Bucket(bucket), Account::Owner(owner)]))
+    Ok(ctx.owner_of(bucket)?.map(|owner| [Account::Bucket(bucket), Account::Owner(owner)]))
 }
 
 fn each(ctx: &mut Ctx<'_>, bucket: BucketId, apply: impl Fn(&mut v1::UsageRow)) -> Result<(), RowError> {
