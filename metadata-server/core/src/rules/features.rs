@@ -37,7 +37,7 @@ pub(crate) const RELEASE_0_8: u32 = 8;
 pub const RELEASE_0_9: u32 = 9;
 /// The level of release 0.10: folder grants, upload links, maintenance and records of backups.
 pub const RELEASE_0_10: u32 = 10;
-/// The level of release 0.11. It is unreleased, so every change to `apply` since release 0.10 belongs to it.
+/// The level of release 1.0. It is unreleased, so every change to `apply` since release 0.10 belongs to it.
 pub const RELEASE_0_11: u32 = 11;
 /// The highest level this build knows.
 pub const LATEST: u32 = RELEASE_0_11;
