@@ -57,33 +57,51 @@ pub fn place_healthy(
     degraded: &BTreeSet<NodeId>,
     seed: &[u8],
 ) -> Vec<NodeId> {
-    let mut ranked: Vec<(bool, u128, &Candidate)> = candidates
-        .iter()
-        .filter(|candidate| candidate.free > 0 && !exclude.contains(&candidate.node))
-        .map(|candidate| (nearly_full(candidate), score(candidate, seed), candidate))
-        .collect();
-    ranked.sort_by(|a, b| (a.0, a.1, &a.2.node).cmp(&(b.0, b.1, &b.2.node)));
-    ranked.dedup_by(|a, b| a.2.node == b.2.node);
+    let suitable =
+        candidates.iter().filter(|candidate| candidate.free > 0 && !exclude.contains(&candidate.node));
+    let mut ranked: Vec<Ranked<'_>> = Vec::with_capacity(candidates.len());
+    ranked.extend(suitable.map(|candidate| Ranked {
+        candidate,
+        is_nearly_full: nearly_full(candidate),
+        crowding: used.crowding(&candidate.domain, &candidate.zone),
+        on_device: used.on_device(candidate.device),
+        is_degraded: degraded.contains(&candidate.node),
+        score: score(candidate, seed),
+    }));
+    ranked.sort_by(|a, b| {
+        (a.is_nearly_full, a.score, &a.candidate.node).cmp(&(b.is_nearly_full, b.score, &b.candidate.node))
+    });
+    ranked.dedup_by(|a, b| a.candidate.node == b.candidate.node);
 
-    let mut used = used.clone();
-    let mut chosen = Vec::new();
-    while chosen.len() < want && !ranked.is_empty() {
-        // Take the best node in the domains and zones with the fewest copies. Avoid nearly full nodes, even if
-        // copies then share a domain.
-        let least = ranked
-            .iter()
-            .enumerate()
-            .min_by_key(|(rank, (full, _, candidate))| {
-                let crowding = used.crowding(&candidate.domain, &candidate.zone);
-                (*full, crowding, used.on_device(candidate.device), degraded.contains(&candidate.node), *rank)
-            })
-            .map(|(rank, _)| rank)
-            .expect("not empty");
-        let (_, _, candidate) = ranked.remove(least);
-        used.add_on(&candidate.domain, &candidate.zone, candidate.device);
-        chosen.push(candidate.node.clone());
+    let mut chosen = Vec::with_capacity(want.min(ranked.len()));
+    // Take the best node in the domains and zones with the fewest copies. Avoid nearly full nodes, even if
+    // copies then share a domain.
+    while chosen.len() < want
+        && let Some(best) = (0..ranked.len()).min_by_key(|rank| {
+            let node = &ranked[*rank];
+            (node.is_nearly_full, node.crowding, node.on_device, node.is_degraded, *rank)
+        })
+    {
+        let taken = ranked.remove(best).candidate;
+        for node in &mut ranked {
+            node.crowding.0 += usize::from(node.candidate.domain == taken.domain);
+            node.crowding.1 += usize::from(node.candidate.zone == taken.zone);
+            node.on_device += usize::from(taken.device != 0 && node.candidate.device == taken.device);
+        }
+        chosen.push(taken.node.clone());
     }
     chosen
+}
+
+/// A candidate that is not chosen yet.
+struct Ranked<'a> {
+    candidate: &'a Candidate,
+    is_nearly_full: bool,
+    /// These two as [`Spread`] gives them, with the nodes that are chosen so far.
+    crowding: (usize, usize),
+    on_device: usize,
+    is_degraded: bool,
+    score: u128,
 }
 
 /// Such a node is chosen only when nothing else is left.
