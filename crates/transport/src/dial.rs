@@ -85,7 +85,9 @@ impl Dialer {
 
     /// Whether the chunk server with this name and address is reached through a socket.
     pub fn is_local(&self, node: &str, address: &str) -> bool {
-        self.sockets.get().is_some_and(|sockets| NodeId::new(node).is_ok_and(|id| sockets.has(&id, address)))
+        self.sockets
+            .get()
+            .is_some_and(|sockets| node.parse::<NodeId>().is_ok_and(|id| sockets.has(&id, address)))
     }
 
     /// How many of the chunk servers that were needed so far are reached through a socket.

@@ -9,6 +9,7 @@ use tonic::transport::Channel;
 
 use crate::dial::{Dialer, Expect};
 use crate::error::TransportError;
+use crate::identity::Role;
 use crate::multiplex::MultiplexedChannel;
 
 /// A cheap handle; clones share the channels.
@@ -22,11 +23,14 @@ struct Kept {
     /// Certificates have changed so often when the channels were made.
     changes: u64,
     channels: LruCache<(String, Expect), MultiplexedChannel>,
+    /// The key of the last look-up. The next one reuses its memory.
+    key: (String, Expect),
 }
 
 impl Kept {
     fn new(changes: u64) -> Self {
-        Self { changes, channels: LruCache::with_max_entries(MAX_POOLED_CHANNELS) }
+        let key = (String::new(), Expect::any(Role::MetadataServer));
+        Self { changes, channels: LruCache::with_max_entries(MAX_POOLED_CHANNELS), key }
     }
 }
 
@@ -52,12 +56,13 @@ impl ChannelPool {
         if kept.changes != changes {
             *kept = Kept::new(changes);
         }
-        let key = (address.to_owned(), expect.clone());
-        if let Some(channel) = kept.channels.get(&key) {
+        address.clone_into(&mut kept.key.0);
+        kept.key.1 = expect.clone();
+        if let Some(channel) = kept.channels.get(&kept.key) {
             return Ok(channel);
         }
         let channel = MultiplexedChannel::new(self.dialer.channel(address, expect.clone())?);
-        kept.channels.insert(key, channel.clone());
+        kept.channels.insert(kept.key.clone(), channel.clone());
         Ok(channel)
     }
 

@@ -16,7 +16,7 @@ use dfs_types::limits;
 use futures::FutureExt;
 use futures::future::Either;
 use http::header::{CONNECTION, HOST, UPGRADE};
-use http::{HeaderValue, Request, StatusCode, Version};
+use http::{Extensions, HeaderValue, Request, StatusCode, Version};
 use hyper::body::{Body as HttpBody, Bytes, Incoming};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
@@ -32,7 +32,7 @@ use crate::connections::{Connection, OpenRequest};
 use crate::expectation::Expectation;
 use crate::listen::{OnRefusal, TlsListener};
 use crate::multiplex::server::{StreamSlot, route};
-use crate::stream::PeerStream;
+use crate::stream::{PeerInfo, PeerStream};
 use crate::unread::Shared;
 use crate::upgrade::UpgradeSlot;
 
@@ -218,14 +218,10 @@ async fn connection(
     let service = {
         let upgrade = upgrade.clone();
         let (connection, on_refusal) = (Arc::clone(&connection), on_refusal.clone());
+        let of_peer = peer_extensions(info, Arc::clone(&connection));
         service_fn(move |mut request: Request<Incoming>| {
-            request.extensions_mut().insert(info.identity.clone());
-            request.extensions_mut().insert(ConnectInfo::<SocketAddr>(info.remote));
-            if let Some(certificate) = info.certificate {
-                request.extensions_mut().insert(certificate);
-                request.extensions_mut().insert(crate::PeerAddress(info.remote.ip().to_canonical()));
-            }
-            request.extensions_mut().insert(Arc::clone(&connection));
+            let of_hyper = std::mem::replace(request.extensions_mut(), of_peer.clone());
+            request.extensions_mut().extend(of_hyper);
             if request.headers().contains_key(UPGRADE) {
                 request.extensions_mut().insert(upgrade.clone());
             }
@@ -303,6 +299,19 @@ async fn connection(
     }
 }
 
+/// What every request of a connection carries.
+fn peer_extensions(info: PeerInfo, connection: Arc<Connection>) -> Extensions {
+    let mut extensions = Extensions::new();
+    extensions.insert(info.identity);
+    extensions.insert(ConnectInfo::<SocketAddr>(info.remote));
+    if let Some(certificate) = info.certificate {
+        extensions.insert(certificate);
+        extensions.insert(crate::PeerAddress(info.remote.ip().to_canonical()));
+    }
+    extensions.insert(connection);
+    extensions
+}
+
 /// By the client's port, so that the connections of a pool do not all reconnect at once.
 fn jittered(age: Duration, remote: SocketAddr) -> Duration {
     age / 128 * (64 + u32::from(remote.port() % 64))
@@ -321,11 +330,7 @@ async fn answer(
     is_refused: bool,
     is_expired: bool,
 ) -> Result<Response<impl HttpBody<Data = Bytes, Error = axum::Error>>, std::convert::Infallible> {
-    let path = match request.uri().path() {
-        // The rest is the secret of a share link, which no log may have.
-        path if path.starts_with("/s/") => "/s/".to_owned(),
-        path => path.to_owned(),
-    };
+    let target = request.uri().path_and_query().cloned();
     let version = request.version();
     let http1 = version < Version::HTTP_2;
     let mut last = false;
@@ -336,7 +341,9 @@ async fn answer(
         let expectation = Expectation::of(&request);
         let (head, body) = request.into_parts();
         let body = counted(body, Arc::clone(open.connection()));
-        let (body, rest) = if http1 {
+        let (body, rest) = if body.is_end_stream() && matches!(expectation, Expectation::None) {
+            (Body::empty(), None)
+        } else if http1 {
             let (body, rest) = Shared::twice(body);
             (Body::new(body), Some(rest))
         } else {
@@ -347,6 +354,11 @@ async fn answer(
             Ok(Ok(response)) => response,
             Ok(Err(never)) => match never {},
             Err(_) => {
+                let path = match target.as_ref().map_or("", |target| target.path()) {
+                    // The rest is the secret of a share link, which no log may have.
+                    path if path.starts_with("/s/") => "/s/",
+                    path => path,
+                };
                 tracing::error!(path, "a handler panicked");
                 only_status(StatusCode::INTERNAL_SERVER_ERROR)
             }

@@ -1,5 +1,6 @@
 //! A gRPC channel whose small calls become items of a stream, if the server offers one.
 
+use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 
@@ -25,15 +26,20 @@ const MOST_PIECES: usize = 16;
 /// A cheap handle. Clones share the connection and its stream, which end with the last of them.
 #[derive(Clone)]
 pub struct MultiplexedChannel {
-    channel: Channel,
-    stream: Arc<Mutex<Option<Arc<ItemStream>>>>,
+    shared: Arc<Shared>,
     is_small: bool,
+}
+
+struct Shared {
+    /// Each clone of it allocates, and an item needs none.
+    channel: Channel,
+    stream: Mutex<Option<Arc<ItemStream>>>,
 }
 
 impl MultiplexedChannel {
     /// Its calls are ordinary ones until [`for_call`](Self::for_call) says otherwise.
     pub fn new(channel: Channel) -> Self {
-        Self { channel, stream: Arc::default(), is_small: false }
+        Self { shared: Arc::new(Shared { channel, stream: Mutex::default() }), is_small: false }
     }
 
     /// A small call is a POST that sends its whole request without waiting for the server, and has at most 256 KiB of content
@@ -44,11 +50,11 @@ impl MultiplexedChannel {
 
     /// The same connection, for ordinary calls.
     pub fn channel(&self) -> Channel {
-        self.channel.clone()
+        self.shared.channel.clone()
     }
 
     fn stream(&self) -> MutexGuard<'_, Option<Arc<ItemStream>>> {
-        self.stream.lock().unwrap_or_else(PoisonError::into_inner)
+        self.shared.stream.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     async fn call_small(self, request: Request<Body>) -> Result<Response<Body>, Status> {
@@ -68,7 +74,7 @@ impl MultiplexedChannel {
         let outcome = stream.call(&item).await;
         match (outcome, item) {
             (Message::Response { status, headers, trailers, body }, _) => {
-                let mut response = Response::new(body_of([body], trailers));
+                let mut response = Response::new(Body::new(WholeBody { data: body, trailers }));
                 *response.status_mut() = status;
                 *response.version_mut() = Version::HTTP_2;
                 *response.headers_mut() = headers;
@@ -76,7 +82,7 @@ impl MultiplexedChannel {
             }
             (Message::HandedBack, Message::Request { headers, body, .. }) => {
                 head.headers = headers;
-                self.call_and_ask(Request::from_parts(head, body_of(body, HeaderMap::new()))).await
+                self.call_and_ask(Request::from_parts(head, rejoined(body, Body::empty()))).await
             }
             _ => Err(Status::unavailable("the stream to the server broke before the response came")),
         }
@@ -119,13 +125,32 @@ impl tower::Service<Request<Body>> for MultiplexedChannel {
 
 /// The body from which these pieces were read.
 fn rejoined(read: Vec<Bytes>, rest: Body) -> Body {
-    let read = futures::stream::iter(read.into_iter().map(|piece| Ok::<_, Status>(Frame::data(piece))));
+    let read = read.into_iter().filter(|piece| !piece.is_empty());
+    let read = futures::stream::iter(read.map(|piece| Ok::<_, Status>(Frame::data(piece))));
     Body::new(StreamBody::new(read.chain(BodyStream::new(rest))))
 }
 
-fn body_of(pieces: impl IntoIterator<Item = Bytes>, trailers: HeaderMap) -> Body {
-    let data = pieces.into_iter().filter(|piece| !piece.is_empty()).map(Frame::data);
-    let end = (!trailers.is_empty()).then(|| Frame::trailers(trailers));
-    let frames: Vec<Result<Frame<Bytes>, Status>> = data.chain(end).map(Ok).collect();
-    Body::new(StreamBody::new(futures::stream::iter(frames)))
+/// The body of an item's response.
+struct WholeBody {
+    data: Bytes,
+    trailers: HeaderMap,
+}
+
+impl http_body::Body for WholeBody {
+    type Data = Bytes;
+    type Error = Status;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        _: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
+        let frame = if !self.data.is_empty() {
+            Frame::data(std::mem::take(&mut self.data))
+        } else if !self.trailers.is_empty() {
+            Frame::trailers(std::mem::take(&mut self.trailers))
+        } else {
+            return Poll::Ready(None);
+        };
+        Poll::Ready(Some(Ok(frame)))
+    }
 }

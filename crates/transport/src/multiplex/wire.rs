@@ -11,6 +11,11 @@ use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 pub(super) const MAX_ITEM_BYTES: usize = DATA_MESSAGE_BYTES + 64 * KIB as usize;
 /// Shorter pieces of a body are copied, so that they share a frame with their neighbours.
 const COPIED_BYTES: usize = 32 * KIB as usize;
+/// Messages share a buffer of at least this size.
+const OUTBOX_BUFFER_BYTES: usize = 8 * KIB as usize;
+/// A stream keeps so many names of headers, of at most so many bytes.
+const MAX_KNOWN_NAMES: usize = 16;
+const MAX_KNOWN_NAME_BYTES: usize = 64;
 /// What HTTP/2 counts for a header beside its name and value.
 const HEADER_OVERHEAD_BYTES: usize = 32;
 const LENGTH_BYTES: usize = 4;
@@ -91,7 +96,10 @@ impl Outbox {
         }
         let copied: usize = body.iter().map(Bytes::len).filter(|bytes| *bytes < COPIED_BYTES).sum();
         self.bytes += total;
-        self.open.reserve(PREFIX_BYTES + fields + copied);
+        let needed = PREFIX_BYTES + fields + copied;
+        if self.open.capacity() - self.open.len() < needed {
+            self.open.reserve(needed.max(OUTBOX_BUFFER_BYTES));
+        }
         self.open.put_u32((total - LENGTH_BYTES) as u32);
         self.open.put_u8(kind);
         self.open.put_u64(id);
@@ -156,6 +164,7 @@ fn put_headers(to: &mut BytesMut, headers: &HeaderMap) {
 #[derive(Default)]
 pub(super) struct Inbox {
     partial: BytesMut,
+    names: Names,
 }
 
 impl Inbox {
@@ -165,12 +174,12 @@ impl Inbox {
             && let Some(total) = total_length(frame)?
             && frame.len() >= total
         {
-            return decode(frame.split_to(total)).map(Some);
+            return decode(frame.split_to(total), &mut self.names).map(Some);
         }
         loop {
             let missing = total_length(&self.partial)?.unwrap_or(LENGTH_BYTES) - self.partial.len();
             if missing == 0 {
-                return decode(std::mem::take(&mut self.partial).freeze()).map(Some);
+                return decode(std::mem::take(&mut self.partial).freeze(), &mut self.names).map(Some);
             }
             if frame.is_empty() {
                 return Ok(None);
@@ -191,19 +200,19 @@ fn total_length(bytes: &[u8]) -> Result<Option<usize>, Malformed> {
 }
 
 /// `bytes` is one message, whose length was checked.
-fn decode(mut bytes: Bytes) -> Result<(u64, Incoming), Malformed> {
+fn decode(mut bytes: Bytes, names: &mut Names) -> Result<(u64, Incoming), Malformed> {
     bytes.advance(LENGTH_BYTES);
     let (kind, id) = (bytes.get_u8(), bytes.get_u64());
     let message = match kind {
         REQUEST => {
             let path = PathAndQuery::from_maybe_shared(take_field(&mut bytes)?).map_err(|_| Malformed)?;
-            let headers = take_headers(&mut bytes)?;
+            let headers = take_headers(&mut bytes, names)?;
             Message::Request { path, headers, body: bytes }
         }
         RESPONSE => {
             let status = bytes.try_get_u16().map_err(|_| Malformed)?;
             let status = StatusCode::from_u16(status).map_err(|_| Malformed)?;
-            let (headers, trailers) = (take_headers(&mut bytes)?, take_headers(&mut bytes)?);
+            let (headers, trailers) = (take_headers(&mut bytes, names)?, take_headers(&mut bytes, names)?);
             Message::Response { status, headers, trailers, body: bytes }
         }
         CANCEL => Message::Cancel,
@@ -215,23 +224,47 @@ fn decode(mut bytes: Bytes) -> Result<(u64, Incoming), Malformed> {
     Ok((id, message))
 }
 
-fn take_field(bytes: &mut Bytes) -> Result<Bytes, Malformed> {
+/// The length of the field that follows. All its bytes are there.
+fn take_length(bytes: &mut Bytes) -> Result<usize, Malformed> {
     let length = bytes.try_get_u32().map_err(|_| Malformed)? as usize;
-    if length <= bytes.len() { Ok(bytes.split_to(length)) } else { Err(Malformed) }
+    if length <= bytes.len() { Ok(length) } else { Err(Malformed) }
 }
 
-fn take_headers(bytes: &mut Bytes) -> Result<HeaderMap, Malformed> {
+fn take_field(bytes: &mut Bytes) -> Result<Bytes, Malformed> {
+    take_length(bytes).map(|length| bytes.split_to(length))
+}
+
+fn take_headers(bytes: &mut Bytes, names: &mut Names) -> Result<HeaderMap, Malformed> {
     let count = bytes.try_get_u32().map_err(|_| Malformed)? as usize;
     let overhead = count.saturating_mul(HEADER_OVERHEAD_BYTES);
     let mut left = (MAX_HEADER_LIST_BYTES as usize).checked_sub(overhead).ok_or(Malformed)?;
     let mut headers = HeaderMap::with_capacity(count);
     for _ in 0..count {
-        let (name, value) = (take_field(bytes)?, take_field(bytes)?);
-        left = left.checked_sub(name.len() + value.len()).ok_or(Malformed)?;
-        let name = HeaderName::from_bytes(&name).map_err(|_| Malformed)?;
+        let name_bytes = take_length(bytes)?;
+        let name = names.parse(&bytes[..name_bytes])?;
+        bytes.advance(name_bytes);
+        let value = take_field(bytes)?;
+        left = left.checked_sub(name_bytes + value.len()).ok_or(Malformed)?;
         headers.append(name, HeaderValue::from_maybe_shared(value).map_err(|_| Malformed)?);
     }
     Ok(headers)
+}
+
+/// The first names of headers on a stream. Its items have the same few, and parsing a name of our own allocates.
+#[derive(Default)]
+struct Names(Vec<HeaderName>);
+
+impl Names {
+    fn parse(&mut self, text: &[u8]) -> Result<HeaderName, Malformed> {
+        if let Some(known) = self.0.iter().find(|known| known.as_str().as_bytes() == text) {
+            return Ok(known.clone());
+        }
+        let name = HeaderName::from_bytes(text).map_err(|_| Malformed)?;
+        if self.0.len() < MAX_KNOWN_NAMES && text.len() <= MAX_KNOWN_NAME_BYTES {
+            self.0.push(name.clone());
+        }
+        Ok(name)
+    }
 }
 
 #[cfg(test)]
@@ -294,6 +327,17 @@ mod tests {
         assert_eq!(frames(&[request("", &[100]), Message::Cancel, request("", &[5, 4096])]).len(), 1);
         let lengths: Vec<_> = frames(&[request("", &[COPIED_BYTES; 2])]).iter().map(Bytes::len).collect();
         assert_eq!(lengths[1..], [COPIED_BYTES; 2]);
+    }
+
+    #[test]
+    fn a_stream_keeps_few_names_and_reads_all() {
+        let mut names = Names::default();
+        let texts = (0..2 * MAX_KNOWN_NAMES).map(|number| format!("x-{number}"));
+        for text in ["x".repeat(MAX_KNOWN_NAME_BYTES + 1)].into_iter().chain(texts).cycle().take(100) {
+            assert_eq!(names.parse(text.as_bytes()).unwrap().as_str(), text);
+        }
+        assert_eq!((names.0.len(), names.0[0].as_str()), (MAX_KNOWN_NAMES, "x-0"));
+        assert_eq!(names.parse(b"x 0"), Err(Malformed));
     }
 
     #[test]
