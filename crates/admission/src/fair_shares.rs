@@ -62,9 +62,14 @@ impl FairShares {
         }
         self.last += 1;
         // More than there is would wait for ever.
-        account.waits.insert(self.last, amount.min(self.capacity));
-        self.waiting += 1;
-        self.serve();
+        let amount = amount.min(self.capacity);
+        if self.waiting == 0 && self.free >= self.needed(caller, amount) {
+            self.grant(caller, self.last, amount);
+        } else {
+            self.callers.entry(caller).or_default().waits.insert(self.last, amount);
+            self.waiting += 1;
+            self.serve();
+        }
         Some(self.last)
     }
 
@@ -161,13 +166,18 @@ impl FairShares {
         {
             let account = self.callers.get_mut(&caller).expect("it was found there");
             account.waits.remove(&number);
-            account.holds.insert(number, Hold { amount, recalled: false });
-            account.held += amount;
-            self.free -= amount;
             self.waiting -= 1;
+            self.grant(caller, number, amount);
             served.push(number);
         }
         served
+    }
+
+    fn grant(&mut self, caller: PrincipalId, number: Number, amount: u64) {
+        let account = self.callers.entry(caller).or_default();
+        account.holds.insert(number, Hold { amount, recalled: false });
+        account.held += amount;
+        self.free -= amount;
     }
 
     fn forget_if_done(&mut self, caller: PrincipalId) {
