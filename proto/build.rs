@@ -315,10 +315,7 @@ fn arguments(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::err
                 );
             }
         }
-        writeln!(
-            out,
-            "let maps = [{maps}]; Some((mutation, canonical(&rest.encode_to_vec(), &maps))) }} }}"
-        )?;
+        writeln!(out, "let maps = [{maps}]; Some((mutation, canonical(&rest, &maps))) }} }}")?;
     }
     Ok(out)
 }

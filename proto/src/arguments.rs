@@ -16,13 +16,20 @@ pub trait Arguments {
 
 /// An encoded message and its maps, each piece behind its length. The maps are sorted, because a `HashMap` has another order
 /// each time it is decoded. Empty ones are left out, as in protobuf, so a new field does not change older requests.
-fn canonical(message: &[u8], maps: &[(u32, HashMap<String, String>)]) -> Vec<u8> {
-    let mut encoded = Vec::with_capacity(8 + message.len());
+fn canonical(message: &impl Message, maps: &[(u32, HashMap<String, String>)]) -> Vec<u8> {
+    let length = message.encoded_len();
+    let mut encoded = Vec::with_capacity(8 + length);
+    encoded.extend_from_slice(&(length as u64).to_be_bytes());
+    message.encode(&mut encoded).expect("the buffer grows");
+    add_maps(&mut encoded, maps);
+    encoded
+}
+
+fn add_maps(encoded: &mut Vec<u8>, maps: &[(u32, HashMap<String, String>)]) {
     let mut add = |piece: &[u8]| {
         encoded.extend_from_slice(&(piece.len() as u64).to_be_bytes());
         encoded.extend_from_slice(piece);
     };
-    add(message);
     for (field, map) in maps {
         for (name, value) in map.iter().collect::<BTreeMap<_, _>>() {
             add(&field.to_be_bytes());
@@ -30,7 +37,6 @@ fn canonical(message: &[u8], maps: &[(u32, HashMap<String, String>)]) -> Vec<u8>
             add(value.as_bytes());
         }
     }
-    encoded
 }
 
 include!(concat!(env!("OUT_DIR"), "/arguments.rs"));

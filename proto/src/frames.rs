@@ -6,14 +6,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use futures::StreamExt as _;
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::{Stream, StreamExt as _};
 use http_body::Frame;
 use prost::{Message, encode_length_delimiter, length_delimiter_len};
 use tonic::body::Body;
 use tonic::codegen::Service;
-use tonic::codegen::http::header::{CONTENT_TYPE, HeaderMap, HeaderValue, TE};
+use tonic::codegen::http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, TE};
 use tonic::codegen::http::{self, Method, Uri, Version};
 use tonic::{Code, Request, Status};
 
@@ -22,6 +21,8 @@ pub(crate) const PREFIX_BYTES: usize = 5;
 /// How the field `data` of a `PutRequest` or a `GetResponse` begins. Its length follows.
 pub(crate) const DATA: u8 = (2 << 3) | 2;
 const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+const STATUS: HeaderName = HeaderName::from_static("grpc-status");
+const OK: HeaderValue = HeaderValue::from_static("0");
 
 /// An encoded message with gRPC's prefix, in two parts if it has data. The second one is the data itself.
 pub(crate) struct Encoded {
@@ -58,16 +59,23 @@ fn prefix(length: usize, more: usize) -> BytesMut {
 }
 
 /// The body of a request with these messages.
-pub(crate) fn request(messages: BoxStream<'static, Encoded>) -> Body {
-    Body::new(Frames { messages: messages.map(Ok).boxed(), data: None, with_status: false, ended: false })
+pub(crate) fn request(messages: impl Stream<Item = Encoded> + Send + Unpin + 'static) -> Body {
+    Body::new(Frames { messages: messages.map(Ok), data: None, with_status: false, ended: false })
 }
 
 /// The response with these messages. An error ends it, and is its status.
-pub(crate) fn response(messages: BoxStream<'static, Result<Encoded, Status>>) -> http::Response<Body> {
+pub(crate) fn response(
+    messages: impl Stream<Item = Result<Encoded, Status>> + Send + Unpin + 'static,
+) -> http::Response<Body> {
     let mut response =
         http::Response::new(Body::new(Frames { messages, data: None, with_status: true, ended: false }));
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
     response
+}
+
+/// Whether these trailers end a call that went well. Making a `Status` of them would copy them.
+pub(crate) fn is_ok(trailers: &HeaderMap) -> bool {
+    trailers.get(STATUS).is_some_and(|status| *status == OK)
 }
 
 /// The connection to a node: tonic's `Channel`, or a service around it.
@@ -121,8 +129,8 @@ pub(crate) async fn call(
     }
 }
 
-struct Frames {
-    messages: BoxStream<'static, Result<Encoded, Status>>,
+struct Frames<S> {
+    messages: S,
     /// Of the message whose beginning was sent last.
     data: Option<Bytes>,
     /// A response ends with its status in trailers, and a request has none.
@@ -130,7 +138,7 @@ struct Frames {
     ended: bool,
 }
 
-impl http_body::Body for Frames {
+impl<S: Stream<Item = Result<Encoded, Status>> + Unpin> http_body::Body for Frames<S> {
     type Data = Bytes;
     type Error = Status;
 
@@ -144,20 +152,21 @@ impl http_body::Body for Frames {
         if self.ended {
             return Poll::Ready(None);
         }
-        let status = match ready!(self.messages.poll_next_unpin(cx)) {
+        let failure = match ready!(self.messages.poll_next_unpin(cx)) {
             Some(Ok(Encoded { head, data })) => {
                 self.data = data;
                 return Poll::Ready(Some(Ok(Frame::data(head))));
             }
-            Some(Err(status)) => status,
-            None => Status::ok(""),
+            Some(Err(status)) => Some(status),
+            None => None,
         };
         self.ended = true;
         if !self.with_status {
             return Poll::Ready(None);
         }
-        let mut trailers = HeaderMap::new();
-        let written = status.add_header(&mut trailers);
+        let mut trailers = HeaderMap::with_capacity(1);
+        trailers.insert(STATUS, OK);
+        let written = failure.map_or(Ok(()), |status| status.add_header(&mut trailers));
         Poll::Ready(Some(written.map(|()| Frame::trailers(trailers))))
     }
 }

@@ -4,11 +4,10 @@ use std::future::poll_fn;
 use std::pin::Pin;
 
 use bytes::Bytes;
-use futures::StreamExt as _;
 use http_body::Body as _;
 use prost::Message as _;
 use tonic::body::Body;
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 
 use crate::frames::{self, Encoded, NodeChannel};
 use crate::pieces::{self, Malformed, Pieces};
@@ -38,8 +37,7 @@ pub struct Coming {
 /// # Errors
 /// The status with which the node refuses the call.
 pub async fn get(mut node: impl NodeChannel, request: Request<GetRequest>) -> Result<Coming, Status> {
-    let request =
-        request.map(|message| frames::request(futures::stream::iter([Encoded::whole(&message)]).boxed()));
+    let request = request.map(|message| frames::request(futures::stream::iter([Encoded::whole(&message)])));
     let body = frames::call(&mut node, PATH, request).await?;
     Ok(Coming { body, came: Bytes::new(), pieces: Pieces::default(), _node: Box::new(node) })
 }
@@ -60,12 +58,10 @@ impl Coming {
                 Ok(data) => self.came = data,
                 Err(frame) => {
                     let trailers = frame.into_trailers().map_err(|_| no_status())?;
-                    let status = Status::from_header_map(&trailers).ok_or_else(no_status)?;
-                    return match status.code() {
-                        Code::Ok if self.pieces.are_whole() => Ok(None),
-                        Code::Ok => Err(malformed()),
-                        _ => Err(status),
-                    };
+                    if frames::is_ok(&trailers) {
+                        return if self.pieces.are_whole() { Ok(None) } else { Err(malformed()) };
+                    }
+                    return Err(Status::from_header_map(&trailers).unwrap_or_else(no_status));
                 }
             }
         }

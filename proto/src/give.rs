@@ -1,8 +1,8 @@
 //! A node's side of the call of `get.rs`: reads the request, and writes the chunk without copying it (`frames.rs`).
 
 use bytes::Bytes;
+use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
 use tonic::Status;
 use tonic::body::Body;
 use tonic::codegen::http::Response;
@@ -31,11 +31,12 @@ pub fn answer(messages: BoxStream<'static, Result<GetResponse, Status>>) -> Resp
         Some(Part::Data(data)) => Encoded::data(data),
         _ => Encoded::whole(&message),
     });
-    frames::response(encoded.boxed())
+    frames::response(encoded)
 }
 
 #[cfg(test)]
 mod tests {
+    use futures::StreamExt as _;
     use prost::Message as _;
     use tonic::Code;
 

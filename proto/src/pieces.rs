@@ -9,6 +9,8 @@ use crate::codec::varint;
 use crate::frames::{DATA, PREFIX_BYTES};
 
 const MOST_LENGTH_BYTES: usize = 10;
+/// Enough for the first message of most calls.
+const HEAD_BUFFER_BYTES: usize = 512;
 /// The longest message without data. In the header of a get, the hashes of all groups of the largest chunk take half of it.
 pub(crate) const MAX_HEADER_BYTES: usize = 64 * 1024;
 
@@ -45,6 +47,9 @@ impl Pieces {
                 return Ok(Some(Piece::Data(data)));
             }
             let taken = self.head_left.clamp(1, came.len());
+            if self.head.is_empty() {
+                self.head.reserve(HEAD_BUFFER_BYTES);
+            }
             self.head.extend_from_slice(&came[..taken]);
             came.advance(taken);
             if let Some(piece) = self.head_grew()? {

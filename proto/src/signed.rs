@@ -4,6 +4,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use dfs_types::limits::MAX_SIGNED_ALONG_BYTES;
 use prost::Message;
 
@@ -17,7 +18,13 @@ const PREFIX: &str = "dfsp_";
 /// What was signed, as a credential. None if it is too long.
 pub fn to_credential(signed: &AdmitRequest) -> Option<String> {
     let bytes = signed.encode_to_vec();
-    (bytes.len() <= MAX_SIGNED_ALONG_BYTES).then(|| format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes)))
+    if bytes.len() > MAX_SIGNED_ALONG_BYTES {
+        return None;
+    }
+    let mut credential = String::with_capacity(PREFIX.len() + bytes.len().div_ceil(3) * 4);
+    credential.push_str(PREFIX);
+    URL_SAFE_NO_PAD.encode_string(bytes, &mut credential);
+    Some(credential)
 }
 
 /// None if this is another credential.
@@ -35,7 +42,7 @@ pub fn from_header(text: &str) -> Option<AdmitResponse> {
 
 fn read<M: Message + Default>(text: &str) -> Option<M> {
     let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
-    M::decode(bytes.as_slice()).ok()
+    M::decode(Bytes::from(bytes)).ok()
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use std::pin::Pin;
 
 use bytes::{Bytes, BytesMut};
 use dfs_types::limits::DATA_MESSAGE_BYTES;
+use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
-use futures::{StreamExt as _, TryStreamExt as _};
 use http_body::Body as _;
 use tonic::body::Body;
 use tonic::codegen::http::Response;
@@ -22,7 +22,7 @@ use crate::v1::{PutRequest, PutResponse, put_request::Part};
 
 /// The response with these messages.
 pub fn answer(messages: BoxStream<'static, Result<PutResponse, Status>>) -> Response<Body> {
-    frames::response(messages.map_ok(|message| Encoded::whole(&message)).boxed())
+    frames::response(messages.map_ok(|message| Encoded::whole(&message)))
 }
 
 /// The messages of a put. Holds at most one frame and one message.
