@@ -31,7 +31,7 @@ pub async fn list_folder_grants(asked: Asked) -> Answer<FolderGrantList> {
 
 /// Share a folder
 ///
-/// Sets or ends the grant of one user or group. For managers of the bucket, at feature level 10.
+/// Sets or ends the grant of one user or group. For managers of the bucket.
 #[utoipa::path(put, path = "/folders/grants", tag = "files", operation_id = "share_folder", request_body = ShareFolder,
     responses((status = 200, description = "Set or ended.", body = FolderShared), OfBucketShare))]
 pub async fn share_folder(Plain(asked): Plain, Body(wanted): Body<ShareFolder>) -> Answer<FolderShared> {
@@ -44,7 +44,7 @@ pub async fn share_folder(Plain(asked): Plain, Body(wanted): Body<ShareFolder>) 
 
 /// Make an upload link
 ///
-/// Its visitors add files to a folder, and read nothing. It needs feature level 10. Only this answer has the link. `/links` lists and
+/// Its visitors add files to a folder, and read nothing. Only this answer has the link. `/links` lists and
 /// removes it.
 #[utoipa::path(post, path = "/upload_links", tag = "links", operation_id = "create_upload_link", request_body = CreateUploadLink,
     responses((status = 201, description = "Made.", body = NewLink), OfUploadLinkCreate))]
@@ -72,7 +72,7 @@ pub async fn create_upload_link(
 
 /// Invite a user
 ///
-/// Only for administrators, at feature level 10. With the link a person chooses a password in the console, once. It replaces the
+/// Only for administrators. With the link a person chooses a password in the console, once. It replaces the
 /// user's earlier invitation. Only this answer has the link.
 #[utoipa::path(post, path = "/invitations", tag = "users", operation_id = "invite_user", request_body = InviteUser,
     responses((status = 201, description = "Made.", body = NewInvitation), OfInvite))]

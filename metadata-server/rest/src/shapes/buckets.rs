@@ -27,7 +27,7 @@ pub struct CreateBucket {
     pub name: String,
     /// Absent: three copies, two of them durable before a commit succeeds.
     pub policy: Option<Policy>,
-    /// Keeps large files erasure-coded: `2+1` to `16+4`. SDKs and gateways up to release 0.8 cannot read them.
+    /// Keeps large files erasure-coded: `2+1` to `16+4`.
     #[schema(example = "4+2")]
     pub erasure: Option<String>,
     /// Absent: `none`.

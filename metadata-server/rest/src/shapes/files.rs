@@ -74,7 +74,7 @@ pub struct RenameFile {
     pub if_version: Option<u64>,
     /// The version under the new name that is replaced; 0: that name must be free. Absent: whatever is there.
     pub if_target_version: Option<u64>,
-    /// Its share links follow, if they were made at feature level 11. Absent: they end.
+    /// Its share links follow, unless they were made before the upgrade to 1.0. Absent: they end.
     pub keep_links: Option<bool>,
 }
 
@@ -89,7 +89,7 @@ pub struct RenameFolder {
     /// The same, in the same bucket.
     #[schema(max_length = 1100)]
     pub to: String,
-    /// The share links of the folder and of all in it follow, if they were made at feature level 11. Absent: they end.
+    /// The share links of the folder and of all in it follow, unless they were made before the upgrade to 1.0. Absent: they end.
     pub keep_links: Option<bool>,
 }
 

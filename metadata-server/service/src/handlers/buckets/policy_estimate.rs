@@ -15,9 +15,6 @@ use metadata_core::stripes::best_spread;
 
 use crate::pipeline::session::Session;
 
-const OLD_READERS: &str = "SDKs, gateways and dfsctl up to release 0.8 (0d2b0de1) cannot read erasure-coded files: \
-                           upgrade them before they use this bucket";
-
 /// How many pieces a large file needs, and how many it has.
 fn pieces(policy: &v1::Policy) -> (usize, usize) {
     policy.erasure().map_or((1, policy.target as usize), |code| (code.data_shards(), code.shards()))
@@ -47,7 +44,6 @@ impl Session {
         let mut warnings = Vec::new();
         if let Some(code) = after.erasure() {
             require_level(kv, RELEASE_0_9)?;
-            warnings.push(OLD_READERS.to_owned());
             warnings.extend(code.warning(nodes.len()));
         }
         let before = bucket.and_then(|bucket| bucket.policy).unwrap_or(after);
