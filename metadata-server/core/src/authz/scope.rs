@@ -1,5 +1,7 @@
 //! The scope of a ticket or link: buckets, actions, keys, versions, settings and locks. No other file reads a ticket's scope.
 
+use std::sync::Arc;
+
 use dfs_proto::v1;
 use dfs_types::{Action, Actions, DfsError, FileId};
 
@@ -11,23 +13,23 @@ pub const LISTED_METADATA: &str = "metadata";
 
 /// What a ticket is good for. Its fields are private, so that the only way to check it is [`authorize`](super::authorize).
 #[derive(Clone, Debug)]
-pub struct TicketScope(v1::Scope);
+pub struct TicketScope(Arc<v1::Scope>);
 
 impl From<v1::Scope> for TicketScope {
     fn from(scope: v1::Scope) -> Self {
-        Self(scope)
+        Self(Arc::new(scope))
     }
 }
 
 impl TicketScope {
     /// For passing a call on to the leader.
     pub fn to_wire(&self) -> v1::Scope {
-        self.0.clone()
+        v1::Scope::clone(&self.0)
     }
 
     /// The same, as far as a session policy allows it.
     pub fn with_session_policy(mut self, policy: &v1::SessionPolicy) -> Self {
-        for place in &mut self.0.places {
+        for place in &mut Arc::make_mut(&mut self.0).places {
             let actions = std::mem::take(&mut place.actions);
             place.session = Some(v1::SessionBound { actions, policy: Some(policy.clone()) });
         }

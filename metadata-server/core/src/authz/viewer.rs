@@ -83,7 +83,8 @@ impl Viewer {
                     None => gone("this credential was revoked"),
                 };
             };
-            if has_expired(&row, &rows::get::<Clock>(kv, &Field)?.unwrap_or_default()) {
+            let can_expire = row.expires_ms != 0 || row.expires_unix_ms != 0;
+            if can_expire && has_expired(&row, &rows::get::<Clock>(kv, &Field)?.unwrap_or_default()) {
                 return gone("this credential has expired");
             }
             if row.oidc_session.is_some_and(|session| session.not_for_admin)

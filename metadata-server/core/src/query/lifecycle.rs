@@ -33,6 +33,10 @@ pub fn lifecycle(
     Ok(rows::get::<Lifecycles>(kv, &bucket)?)
 }
 
+pub fn has_lifecycle(kv: &dyn KvRead, bucket: BucketId) -> Result<bool, DfsError> {
+    Ok(rows::exists::<Lifecycles>(kv, &bucket)?)
+}
+
 /// When the rules of a bucket will delete the current version of a key. It is told in real days, also where days are short.
 pub fn expiration(
     kv: &dyn KvRead,

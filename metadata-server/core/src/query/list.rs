@@ -85,11 +85,17 @@ fn list_bounded(
             break;
         }
         // The batches are small if keys are folded, because what was read behind a common prefix is of no use.
-        let batch = left.min(if params.delimiter.is_empty() { 256 } else { 32 }) as usize;
-        let found = heads(kv, &from, &to, batch)?;
+        let mut batch = left.min(if params.delimiter.is_empty() { 256 } else { 32 }) as usize;
+        if page.examined as usize == page.entries.len() {
+            // No row was left out so far, so those for the page and one more will probably do.
+            batch = batch.min(limit + 1 - page.entries.len());
+        }
+        let found = kv.scan(rows_space(), &from, &to, batch).map_err(RowError::from)?;
+        page.entries.reserve(found.len());
         let exhausted = found.len() < batch;
         let mut folded = false;
-        for ((_, Tail(key)), head) in found {
+        for (key, value) in found {
+            let ((_, Tail(key)), head) = decode_head(&key, &value)?;
             let is_listed = match head.deleted {
                 true if !params.horizon.shows(head.version) || (head.moved && params.only_deleted) => false,
                 true => params.include_deleted || params.include_markers && head.marker,
@@ -100,7 +106,8 @@ fn list_bounded(
                 return Ok(page);
             }
             page.examined += 1;
-            from = rows::key_bytes::<Heads>(&(bucket, Tail(key.clone())));
+            from.truncate(key_start);
+            from.extend_from_slice(key.as_bytes());
             from.push(0);
             if !is_listed {
                 continue;
@@ -157,13 +164,11 @@ fn range(bucket: BucketId, params: &ListParams<'_>) -> Result<Range, DfsError> {
 
 /// A name whose row cannot be read is listed too, but with nothing about its file. So it hides no other name.
 /// Reading the file returns the error.
-fn heads(kv: &dyn KvRead, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<Pair<Heads>>, RowError> {
-    let found = kv.scan(rows_space(), from, to, limit)?;
-    let head = |(key, value): &(Bytes, Bytes)| match rows::decode::<Heads>(key, value) {
+fn decode_head(key: &[u8], value: &Bytes) -> Result<Pair<Heads>, RowError> {
+    match rows::decode::<Heads>(key, value) {
         Err(RowError::Inconsistent { .. }) => Ok((rows::decode_key::<Heads>(key)?, v1::HeadRow::default())),
         decoded => decoded,
-    };
-    found.iter().map(head).collect()
+    }
 }
 
 fn rows_space() -> crate::kv::Space {
@@ -208,8 +213,9 @@ pub(super) fn read_cursor(text: &str) -> Result<Vec<u8>, DfsError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{MemoryKv, Overlay};
+    use crate::kv::{KvError, KvPair, MemoryKv, Overlay, Space};
     use proptest::prelude::*;
+    use std::cell::Cell;
     use std::collections::BTreeSet;
 
     const BUCKET: BucketId = BucketId([1; 16]);
@@ -244,6 +250,32 @@ mod tests {
         let page = list(&kv, BUCKET, &ListParams { delimiter: "/", ..Default::default() }).unwrap();
         assert_eq!(words(&page), ["big/*", "zoo"]);
         assert!(page.examined <= 3, "examined {}", page.examined);
+    }
+
+    #[test]
+    fn a_page_reads_one_row_more_than_it_lists() {
+        struct Counted(MemoryKv, Cell<usize>);
+        impl KvRead for Counted {
+            fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+                self.0.get(space, key)
+            }
+
+            fn scan(
+                &self,
+                space: Space,
+                from: &[u8],
+                to: &[u8],
+                limit: usize,
+            ) -> Result<Vec<KvPair>, KvError> {
+                self.0.scan(space, from, to, limit).inspect(|rows| self.1.set(self.1.get() + rows.len()))
+            }
+        }
+        let keys = (0..600).map(|n| format!("{n:03}")).collect();
+        let kv = Counted(store(&keys, &BTreeSet::new()), Cell::default());
+        for limit in [1, 100, 256, 300] {
+            let page = list(&kv, BUCKET, &ListParams { limit, ..Default::default() }).unwrap();
+            assert_eq!((page.entries.len(), kv.1.take()), (limit as usize, limit as usize + 1));
+        }
     }
 
     #[test]

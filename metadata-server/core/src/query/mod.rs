@@ -145,7 +145,8 @@ pub use published::{
 pub use read::{Window, WindowChunk, inline, window};
 pub use row_budget::RowBudget;
 pub use sessions::{
-    identity, identity_of, password_of, signing_key, signing_key_in_use, signing_keys, wants_signing_key,
+    identity, identity_of, password_of, signing_key, signing_key_at, signing_key_in_use, signing_keys,
+    wants_signing_key,
 };
 pub use shared_bytes::shared_bytes;
 pub use stripes::{
@@ -178,6 +179,7 @@ pub mod system {
     pub use super::feed::{feed, notifications_row, renamed_files};
     pub use super::files::{head, version, versions_page};
     pub use super::folder_moves::{next_move, next_to_move};
+    pub use super::lifecycle::has_lifecycle;
     pub use super::list::list;
     pub use super::uploads::{multiparts_page, part, upload};
     pub use crate::rules::opened_versions::opened_version;

@@ -113,6 +113,9 @@ pub(super) fn page_entries(page: &v1::PageRow) -> Result<Vec<pages::Entry>, RowE
 
 /// Index of the first chunk of the page that holds `offset`.
 fn page_at(kv: &dyn KvRead, manifest: UploadId, offset: u64) -> Result<u32, RowError> {
+    if offset == 0 {
+        return Ok(0);
+    }
     let from = rows::key_bytes::<PageStarts>(&(manifest, Newest(offset)));
     let (_, to) = rows::prefix_range::<PageStarts>(&manifest);
     match rows::scan_range::<PageStarts>(kv, &from, &to, 1)?.pop() {

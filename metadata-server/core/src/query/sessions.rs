@@ -48,6 +48,10 @@ pub fn signing_key(kv: &dyn KvRead, id: SigningKeyId) -> Result<Option<v1::Signi
 
 /// The key with which the leader signs tokens now. None until the first one was made.
 pub fn signing_key_in_use(kv: &dyn KvRead) -> Result<Option<SigningKey>, DfsError> {
-    let now_ms = super::clock(kv)?.cluster_ms;
+    signing_key_at(kv, super::clock(kv)?.cluster_ms)
+}
+
+/// The same for a caller who has read the cluster time.
+pub fn signing_key_at(kv: &dyn KvRead, now_ms: u64) -> Result<Option<SigningKey>, DfsError> {
     Ok(signing_keys::in_use(&signing_keys::all(kv)?, now_ms).cloned())
 }

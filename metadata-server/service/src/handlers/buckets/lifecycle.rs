@@ -34,6 +34,9 @@ impl Session {
     ) -> Option<v1::Expiration> {
         self.viewer().ok().filter(|viewer| viewer.has_ticket())?;
         let (view, bucket) = (self.local().ok()?, BucketId::from_slice(bucket).ok()?);
+        if !query::system::has_lifecycle(&view, bucket).ok()? {
+            return None;
+        }
         let row = query::system::version(&view, FileId::from_slice(file).ok()?, version).ok()??;
         let bucket = query::system::bucket_by_id(&view, bucket).ok()??;
         query::expiration(&view, self.parts(), &bucket, key, &row).ok()?
