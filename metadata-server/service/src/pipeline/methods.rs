@@ -96,6 +96,13 @@ macro_rules! method_enum {
                 }
             }
 
+            pub fn from_name(name: &str) -> Option<Method> {
+                match name {
+                    $(stringify!($name) => Some(Method::$name),)*
+                    _ => Method::ALL.iter().rev().copied().find(|method| method.as_str() == name),
+                }
+            }
+
             /// Its row in the table of rights; none for what only servers may call.
             fn operation(self) -> Option<rights::Operation> {
                 match self {
@@ -119,10 +126,6 @@ macro_rules! method_enum {
 metadata_methods!(method_enum);
 
 impl Method {
-    pub fn from_name(name: &str) -> Option<Method> {
-        Method::ALL.iter().copied().find(|method| method.as_str() == name)
-    }
-
     /// The right a principal needs; none: no principal may call it.
     pub fn right(self) -> Option<Right> {
         self.operation().map(rights::Operation::right)

@@ -40,15 +40,13 @@ pub struct Session {
     /// For the audit log.
     pub noted: Arc<Noted>,
     compared: Arc<ComparedTags>,
-    /// Of the version that this call writes, for its event.
-    pub(crate) sealed_headers: Arc<std::sync::OnceLock<bytes::Bytes>>,
     /// Of the request (`retries.rs`). Empty if it changes nothing, and below feature level 9.
     pub(crate) fingerprint: bytes::Bytes,
 }
 
 #[derive(Clone)]
 enum Admitted {
-    Principal(Box<Viewer>),
+    Principal(Arc<Viewer>),
     Node(NodeId),
     /// A worker of the leader.
     Cluster,
@@ -82,7 +80,7 @@ impl Session {
                     }
                     operations.watch_key(&view, *credential, address)?;
                 }
-                Admitted::Principal(Box::new(viewer))
+                Admitted::Principal(Arc::new(viewer))
             }
             Who::Node(id) if matches!(method, Method::RegisterNode | Method::Heartbeat) => {
                 // A member of an older release passes no certificate on.
@@ -102,7 +100,6 @@ impl Session {
             batch_call: (method == Method::CopyBatch).then(|| Arc::new(call.clone())),
             noted,
             compared,
-            sealed_headers: Arc::default(),
             fingerprint,
         })
     }
@@ -117,7 +114,6 @@ impl Session {
             batch_call: None,
             noted: Noted::without_call(),
             compared: ComparedTags::new(&operations.parts),
-            sealed_headers: Arc::default(),
             fingerprint: bytes::Bytes::new(),
         }
     }
@@ -166,7 +162,7 @@ impl Session {
     }
 
     pub(crate) fn as_viewer(&self, viewer: Viewer) -> Self {
-        Self { who: Admitted::Principal(Box::new(viewer)), ..self.clone() }
+        Self { who: Admitted::Principal(Arc::new(viewer)), ..self.clone() }
     }
 
     /// The caller's row.
@@ -235,6 +231,7 @@ impl Session {
             self.must_have_locks()?;
         }
         let first_key = viewer.credential().0 == viewer.id().0;
+        let facts = viewer.facts().clone();
         let command = v1::Command {
             principal_id: viewer.row().principal_id.clone(),
             credential_id: if first_key { Default::default() } else { viewer.credential().to_vec().into() },
@@ -247,8 +244,8 @@ impl Session {
             asked: Some(self.asked(request_id.as_bytes())),
             facts: Some(v1::RequestFacts {
                 compared_tags: self.compared.names(),
-                source: self.event_source(viewer),
-                ..viewer.facts().clone()
+                source: self.event_source(facts.source),
+                ..facts
             }),
             kind: Some(kind),
         };
@@ -387,18 +384,30 @@ impl Session {
         Ok((upload, view))
     }
 
-    /// The version key of an open upload, and what it is bound to.
-    pub(crate) fn upload_key(
+    pub(crate) fn upload_keys(
         &self,
         kv: &dyn KvRead,
         id: UploadId,
         row: &v1::UploadRow,
-    ) -> Result<(Secret<32>, VersionBinding), DfsError> {
+    ) -> Result<UploadKeys, DfsError> {
         let bucket = BucketId::from_slice(&row.bucket_id)?;
         let bound = VersionBinding { bucket, file: FileId::from_slice(&row.file_id)?, upload: id };
         let kek = self.kek_of(kv, bucket)?;
-        Ok((self.parts().keyring.version_key(&kek, &bound, &row.wrapped_version_key)?, bound))
+        let key = self.parts().keyring.version_key(&kek, &bound, &row.wrapped_version_key)?;
+        Ok(UploadKeys { kek, key, bound })
     }
+}
+
+/// The keys of an open upload: that of its bucket, that of its version, and what the latter is bound to.
+#[derive(Clone)]
+pub(crate) struct UploadKeys {
+    pub kek: Kek,
+    pub key: Secret<32>,
+    pub bound: VersionBinding,
+}
+
+pub(crate) fn bucket_gone() -> DfsError {
+    DfsError::new(ErrorCode::BucketNotFound, "the bucket is gone")
 }
 
 /// The error for a file that was deleted. It names the delete marker, for which S3 has an answer of its own.
@@ -410,7 +419,12 @@ pub fn deleted(found: &FileView) -> DfsError {
 
 /// `/bucket/key` of a file.
 pub fn path_of(found: &FileView) -> String {
-    format!("/{}/{}", found.bucket.name, found.file.key)
+    path_in(&found.bucket.name, &found.file.key)
+}
+
+/// `/bucket/key`, in one allocation.
+pub(crate) fn path_in(bucket: &str, key: &str) -> String {
+    ["/", bucket, "/", key].concat()
 }
 
 /// What the key of a version is bound to.
@@ -424,8 +438,7 @@ pub fn binding_of(row: &v1::VersionRow) -> Result<VersionBinding, DfsError> {
 
 impl Operations {
     fn kek_of(&self, kv: &dyn KvRead, bucket: BucketId) -> Result<Kek, DfsError> {
-        let row = query::system::bucket_by_id(kv, bucket)?
-            .ok_or_else(|| DfsError::new(ErrorCode::BucketNotFound, "the bucket is gone"))?;
+        let row = query::system::bucket_by_id(kv, bucket)?.ok_or_else(bucket_gone)?;
         self.parts.keyring.kek_of(&row)
     }
 

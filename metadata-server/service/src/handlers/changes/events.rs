@@ -28,14 +28,13 @@ impl Session {
         if matches!(rules, Ok(Some(_))) {
             let headers = stored_headers::all(&root.content_type, &root.user_metadata);
             let sealed = seal_tags(kek, &headers, self.parts().keyring.entropy()).unwrap_or_default();
-            self.sealed_headers.get_or_init(|| sealed.into());
+            self.noted.sealed_headers.get_or_init(|| sealed.into());
         }
     }
 
     /// For the caller's command.
-    pub(crate) fn event_source(&self, viewer: &Viewer) -> Option<v1::RequestSource> {
-        let source = viewer.facts().source.clone();
-        let Some(sealed) = self.sealed_headers.get() else { return source };
+    pub(crate) fn event_source(&self, source: Option<v1::RequestSource>) -> Option<v1::RequestSource> {
+        let Some(sealed) = self.noted.sealed_headers.get() else { return source };
         Some(v1::RequestSource { sealed_headers: sealed.clone(), ..source.unwrap_or_default() })
     }
 }

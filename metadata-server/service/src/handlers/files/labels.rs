@@ -1,7 +1,7 @@
 //! Labels: short facts beside a version or a part, such as its ETag. They are sealed with the key of the bucket
 //! (`crates/chunk-format/src/label.rs`), so only the leader can read them.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use chunk_format::keys::Kek;
 use chunk_format::label::{Etag, PartLabel};
 use dfs_proto::v1;
@@ -61,11 +61,24 @@ impl<'a> Etags<'a> {
 
     /// None: who wrote the version gave none.
     pub fn open(&mut self, sealed: &[u8]) -> Result<Option<v1::EntityTag>, DfsError> {
-        if sealed.is_empty() {
-            return Ok(None);
-        }
-        let etag = Etag::open(self.kek()?, sealed);
+        let etag = self.unseal(sealed)?;
         Ok(etag.map(|etag| v1::EntityTag { digest: etag.digest.to_vec().into(), parts: etag.parts }))
+    }
+
+    /// The same for a list, whose digests share the allocation of `digests`.
+    pub fn open_into(
+        &mut self,
+        sealed: &[u8],
+        digests: &mut BytesMut,
+    ) -> Result<Option<v1::EntityTag>, DfsError> {
+        Ok(self.unseal(sealed)?.map(|etag| {
+            digests.extend_from_slice(&etag.digest);
+            v1::EntityTag { digest: digests.split().freeze(), parts: etag.parts }
+        }))
+    }
+
+    fn unseal(&mut self, sealed: &[u8]) -> Result<Option<Etag>, DfsError> {
+        Ok(if sealed.is_empty() { None } else { Etag::open(self.kek()?, sealed) })
     }
 }
 

@@ -1,13 +1,17 @@
 //! The entries of a listing or a search, as their caller sees them.
 
+use bytes::BytesMut;
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use metadata_core::query::{self, Listed};
 
 use super::labels::Etags;
 use super::namespace::OwnerNames;
-use crate::pipeline::session::Session;
+use crate::pipeline::session::{Session, path_in};
 use crate::raft::StateView;
+
+/// Of an ETag.
+const DIGEST_BYTES: usize = 16;
 
 impl Session {
     pub(super) fn list_entries(
@@ -21,13 +25,14 @@ impl Session {
         // Strangers do not learn who the users of the cluster are.
         let is_stranger = self.viewer()?.is_stranger() || self.viewer()?.has_link();
         let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, bucket));
+        let mut digests = BytesMut::with_capacity(page.len() * DIGEST_BYTES);
         for listed in page {
             let kind = match listed {
                 Listed::CommonPrefix(prefix) => v1::list_entry::Kind::CommonPrefix(prefix),
                 Listed::File { key, head } => v1::list_entry::Kind::File(v1::FileInfo {
-                    path: format!("/{name}/{key}"),
+                    path: path_in(name, &key),
                     owner_name: if is_stranger { String::new() } else { names.of(&head.owner)? },
-                    etag: etags.open(&head.sealed_etag)?,
+                    etag: etags.open_into(&head.sealed_etag, &mut digests)?,
                     version_id: match head.deleted && !head.marker {
                         true => String::new(),
                         false => query::version_id(bucket, head.own_id, head.version),

@@ -288,12 +288,16 @@ impl Session {
             let at = table.get(node).expect("it came from the table");
             let grant = self.replicas().get_grant(at, grant_for, chunks)?;
             let address = v1::NodeAddress { node_id: node.to_string(), address: at.row.address.clone() };
-            grants.insert(node.clone(), v1::PlannedNode { node: Some(address), grant: grant.into() });
+            grants.insert(node, v1::PlannedNode { node: Some(address), grant: grant.into() });
         }
-        Ok(wanted
-            .iter()
-            .map(|chunk| chunk.copies.iter().filter_map(|copy| grants.get(copy.node).cloned()).collect())
-            .collect())
+        // The last chunk, which is often the only one, takes the originals.
+        let Some((last, others)) = wanted.split_last() else { return Ok(Vec::new()) };
+        let mut nodes: Vec<Vec<v1::PlannedNode>> = Vec::with_capacity(wanted.len());
+        for chunk in others {
+            nodes.push(chunk.copies.iter().filter_map(|copy| grants.get(copy.node).cloned()).collect());
+        }
+        nodes.push(last.copies.iter().filter_map(|copy| grants.remove(copy.node)).collect());
+        Ok(nodes)
     }
 }
 

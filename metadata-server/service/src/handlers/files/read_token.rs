@@ -91,7 +91,8 @@ impl Session {
                 expires_ms: query::clock(view)?.cluster_ms + LIFE_MS,
             },
         };
-        let mut token = claims.encode_to_vec();
+        let mut token = Vec::with_capacity(claims.encoded_len() + blake3::OUT_LEN);
+        claims.encode(&mut token).expect("a Vec grows");
         let pinned = pinned(request).unwrap_or((&found.file_id.0[..], found.version));
         let mac = self.read_token_mac(view, pinned, &token)?;
         token.extend_from_slice(mac.as_bytes());
@@ -124,11 +125,7 @@ impl Session {
         claims: &[u8],
     ) -> Result<blake3::Hash, DfsError> {
         let credential = self.viewer()?.credential();
-        self.keyed_hash(
-            view,
-            MAC_CONTEXT,
-            &[&credential.0[..], file_id, &version.to_be_bytes()[..], claims].concat(),
-        )
+        self.keyed_hash(view, MAC_CONTEXT, &[&credential.0[..], file_id, &version.to_be_bytes()[..], claims])
     }
 }
 

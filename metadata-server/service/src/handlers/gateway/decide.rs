@@ -211,7 +211,7 @@ fn ticket(
     request: &v1::AdmitRequest,
 ) -> Result<Issued, NoTicket> {
     let mut claims = v1::TicketClaims {
-        principal_id: viewer.id().to_vec().into(),
+        principal_id: viewer.row().principal_id.clone(),
         credential_id: viewer.credential().to_vec().into(),
         scope: Some(scope::scope(read).ok_or(AdmitRefusal::Malformed)?),
         client_address: address_of(&request.client_address).map_or_else(Bytes::new, address_bytes),
@@ -227,8 +227,8 @@ fn ticket(
         life_ms = life_ms.min(session.longest_ticket_ms(read));
     }
     let answer = v1::AdmitResponse {
-        ticket: tickets::sign(kv, keyring, cluster, claims.clone(), life_ms)?,
-        principal_id: viewer.id().to_vec().into(),
+        ticket: tickets::sign(kv, keyring, cluster, &claims, life_ms)?,
+        principal_id: claims.principal_id.clone(),
         user: viewer.row().name.clone(),
         ..Default::default()
     };

@@ -1,5 +1,7 @@
 //! What a ticket carries of a signed request beside its scope, for the conditions of policies and for ACLs.
 
+use std::borrow::Cow;
+
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FACTS_BYTES;
 use metadata_core::authz::is_looked_at;
@@ -32,14 +34,18 @@ pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {
     let all = request.headers.iter().chain(&request.query);
     let mut headers: Vec<_> = all
         .filter_map(|(name, value)| {
-            let name = name.to_ascii_lowercase();
+            let name = match name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+                true => Cow::Owned(name.to_ascii_lowercase()),
+                false => Cow::Borrowed(&name[..]),
+            };
             // Otherwise any write could pass for a copy from a source that a policy allows.
-            let value = match name.as_str() {
+            let value = match &*name {
                 COPY_SOURCE => source?,
                 DIRECTIVE => source.and(Some(value))?,
                 _ => value,
             };
-            is_looked_at(&name).then(|| v1::RequestHeader { name, value: value.to_owned() })
+            is_looked_at(&name)
+                .then(|| v1::RequestHeader { name: name.into_owned(), value: value.to_owned() })
         })
         .collect();
     let referer =

@@ -123,7 +123,7 @@ impl Operations {
         };
         let parts = &self.parts;
         Ok(Ok(v1::OpenLinkResponse {
-            ticket: tickets::sign(view, &parts.keyring, parts.cluster, claims, TICKET_MS)?,
+            ticket: tickets::sign(view, &parts.keyring, parts.cluster, &claims, TICKET_MS)?,
             bucket: bucket.name,
             key: row.key,
             folder: row.file_id.is_empty(),

@@ -264,12 +264,10 @@ impl Operations {
         position: u64,
         limit: Option<Duration>,
     ) -> Result<Option<v1::CredentialRow>, DfsError> {
-        let row = find_key(&self.parts.consensus.local_view()?, id.as_bytes())?;
-        if !row.is_empty() {
-            let row = decoded(row)?;
-            if row.position >= position {
-                return Ok(Some(row));
-            }
+        if let Some(row) = signing_row(&self.parts.consensus.local_view()?, id)?
+            && row.position >= position
+        {
+            return Ok(Some(row));
         }
         let question = Call::new(Who::Principal(PrincipalId::default(), id), limit);
         let row = {
@@ -286,24 +284,24 @@ impl Operations {
         if row.is_empty() {
             return Ok(None);
         }
-        let row = decoded(row)?;
+        let row = v1::CredentialRow::decode(row)
+            .map_err(|_| DfsError::new(ErrorCode::Internal, "the row of an S3 key does not decode"))?;
         // Its user may be as new, and is looked up here.
         self.parts.consensus.applied(Position(row.position), question.deadline).await?;
         Ok(Some(row))
     }
 }
 
-fn decoded(row: Bytes) -> Result<v1::CredentialRow, DfsError> {
-    v1::CredentialRow::decode(row)
-        .map_err(|_| DfsError::new(ErrorCode::Internal, "the row of an S3 key does not decode"))
+/// The credential with this id, if requests can be signed with it.
+fn signing_row(kv: &dyn KvRead, id: CredentialId) -> Result<Option<v1::CredentialRow>, DfsError> {
+    Ok(query::credential(kv, id)?.filter(|row| {
+        matches!(row.kind(), v1::CredentialKind::S3Key | v1::CredentialKind::Identity)
+            && !row.wrapped_secret.is_empty()
+    }))
 }
 
 /// What the leader answers to a member that does not know an S3 key: its row, or nothing.
 pub(crate) fn find_key(kv: &dyn KvRead, id: &[u8]) -> Result<Bytes, DfsError> {
-    let row = query::credential(kv, CredentialId::from_slice(id)?)?;
-    let row = row.filter(|row| {
-        matches!(row.kind(), v1::CredentialKind::S3Key | v1::CredentialKind::Identity)
-            && !row.wrapped_secret.is_empty()
-    });
+    let row = signing_row(kv, CredentialId::from_slice(id)?)?;
     Ok(row.map_or_else(Bytes::new, |row| row.encode_to_vec().into()))
 }

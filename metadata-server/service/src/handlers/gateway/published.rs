@@ -202,7 +202,7 @@ impl Operations {
             client_address: address,
             ..Default::default()
         };
-        let ticket = tickets::sign(view, &self.parts.keyring, self.parts.cluster, claims, TICKET_MS)?;
+        let ticket = tickets::sign(view, &self.parts.keyring, self.parts.cluster, &claims, TICKET_MS)?;
         Ok(v1::FoundPublished { ticket, path, version: row.version, content_type, ..found })
     }
 
@@ -291,7 +291,7 @@ impl Operations {
             scope: Some(v1::Scope { places: vec![place] }),
             ..Default::default()
         };
-        let ticket = tickets::sign(view, &self.parts.keyring, self.parts.cluster, claims, TICKET_MS)?;
+        let ticket = tickets::sign(view, &self.parts.keyring, self.parts.cluster, &claims, TICKET_MS)?;
         Ok(v1::ToPublish { path, version, profile: file.bucket.publish, ticket, size: file.size })
     }
 }

@@ -33,7 +33,7 @@ impl Operations {
         };
         let parts = &self.parts;
         let ticket =
-            tickets::sign(&parts.consensus.local_view()?, &parts.keyring, parts.cluster, claims, TICKET_MS)?;
+            tickets::sign(&parts.consensus.local_view()?, &parts.keyring, parts.cluster, &claims, TICKET_MS)?;
         Ok(v1::IssueReadTicketResponse { ticket })
     }
 }

@@ -22,6 +22,8 @@ use crate::pipeline::{Call, Operations, Who};
 
 /// No other credential begins with this.
 const PREFIX: &str = "dfst_";
+/// Enough for the id of the signing key, the expiry and the MAC.
+const FRAMING_BYTES: usize = 80;
 
 /// Whether a credential has the form of a ticket.
 pub fn is_ticket(credential: &str) -> bool {
@@ -36,23 +38,30 @@ pub fn sign(
     kv: &dyn KvRead,
     keyring: &Keyring,
     cluster: ClusterId,
-    claims: v1::TicketClaims,
+    claims: &v1::TicketClaims,
     life_ms: u64,
 ) -> Result<String, DfsError> {
     let clock = query::clock(kv)?;
-    let key = query::signing_key_in_use(kv)?.filter(|_| clock.unix_ms > 0);
+    let key = query::signing_key_at(kv, clock.cluster_ms)?.filter(|_| clock.unix_ms > 0);
     let (id, row) = key.ok_or_else(|| {
         DfsError::new(ErrorCode::Unavailable, "the cluster is making its first signing key: try again")
     })?;
-    let claims = v1::TicketClaims {
+    let expiry = v1::TicketClaims {
         expires_ms: clock.cluster_ms + life_ms,
         expires_unix_ms: clock.unix_ms + life_ms,
-        ..claims
+        ..Default::default()
     };
-    let mut ticket = id.to_vec();
-    ticket.extend(claims.encode_to_vec());
+    let mut ticket = Vec::with_capacity(claims.encoded_len() + FRAMING_BYTES);
+    ticket.extend_from_slice(id.as_bytes());
+    // Protobuf reads two messages in a row as one with the fields of both.
+    for part in [claims, &expiry] {
+        part.encode(&mut ticket).expect("a Vec grows");
+    }
     sign_ticket(&keyring.signing_secret(&id, &row.wrapped_secret)?, &cluster, &mut ticket);
-    Ok(format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(ticket)))
+    let mut text = String::with_capacity(PREFIX.len() + ticket.len().div_ceil(3) * 4);
+    text.push_str(PREFIX);
+    URL_SAFE_NO_PAD.encode_string(ticket, &mut text);
+    Ok(text)
 }
 
 /// What a ticket says, if it is one of this cluster and has not ended.
@@ -91,12 +100,12 @@ pub fn call(operations: &Operations, text: &str, limit: Option<Duration>) -> Res
 pub(super) fn call_with(claims: v1::TicketClaims, limit: Option<Duration>) -> Result<Call, DfsError> {
     let principal = PrincipalId::from_slice(&claims.principal_id)?;
     let credential = CredentialId::from_slice(&claims.credential_id)?;
-    let call = Call::new(Who::Principal(principal, credential), limit);
-    let (by_link, from) = (claims.by_link, address_of(&claims.client_address).or(call.from));
+    let (by_link, client) = (claims.by_link, address_of(&claims.client_address));
     // Without a scope it would be good for everything. What a link gives is looked up with it.
     let scope = if by_link { None } else { Some(claims.scope.unwrap_or_default().into()) };
     let facts = v1::RequestFacts { address: claims.client_address, ..claims.facts.unwrap_or_default() };
-    Ok(Call { from, scope, facts, by_link, ..call })
+    let call = Call::with_facts(Who::Principal(principal, credential), limit, facts);
+    Ok(Call { from: client.or(call.from), scope, by_link, ..call })
 }
 
 #[cfg(test)]
@@ -143,7 +152,7 @@ mod tests {
         let scope = Some(v1::Scope { places: vec![place] });
         let claims = v1::TicketClaims { scope: scope.clone(), ..Default::default() };
         let life_ms = 1000;
-        let text = sign(&kv, &keyring, CLUSTER, claims, life_ms).unwrap();
+        let text = sign(&kv, &keyring, CLUSTER, &claims, life_ms).unwrap();
         assert!(is_ticket(&text));
         assert_eq!(verify(&kv, &keyring, CLUSTER, &text).unwrap().scope, scope);
         assert!(verify(&kv, &keyring, ClusterId([0xc2; 16]), &text).is_err());
@@ -168,7 +177,7 @@ mod tests {
             facts: Some(v1::RequestFacts { headers, ..Default::default() }),
             ..Default::default()
         };
-        let longest = sign(&kv, &keyring, CLUSTER, claims, life_ms).unwrap();
+        let longest = sign(&kv, &keyring, CLUSTER, &claims, life_ms).unwrap();
         let shown = HeaderValue::try_from(format!("Bearer {longest}")).unwrap();
         assert_eq!(bearer(&HeaderMap::from_iter([(AUTHORIZATION, shown)])).unwrap(), longest);
     }

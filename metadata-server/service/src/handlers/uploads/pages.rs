@@ -57,14 +57,17 @@ impl<'a> ReceiptCheck<'a> {
             Some(index) => Entry::compressed(chunk_id, index),
             None => Entry::raw(chunk_id, chunk.size as u32),
         };
-        let mut stored = BTreeMap::new();
+        let mut stored: Vec<v1::StoredAt> = Vec::with_capacity(chunk.receipts.len());
         for bytes in &chunk.receipts {
             let Some(receipt) = self.verify(bytes)? else { continue };
             if !receipt.chunks.contains(&(chunk_id, entry.sealed_length())) {
                 let text = format!("the receipt of {} is about other chunks", receipt.stored.node_id);
                 return Err(DfsError::new(ErrorCode::ReceiptRefused, text));
             }
-            stored.insert(receipt.stored.node_id.clone(), receipt.stored.clone());
+            match stored.binary_search_by(|at| at.node_id.cmp(&receipt.stored.node_id)) {
+                Ok(place) => stored[place] = receipt.stored.clone(),
+                Err(place) => stored.insert(place, receipt.stored.clone()),
+            }
         }
         let of = ReceiptScope { scope: self.upload.0, realm: self.realm };
         let stripe = match &chunk.stripe {
@@ -73,7 +76,7 @@ impl<'a> ReceiptCheck<'a> {
             }
             None => None,
         };
-        Ok(CheckedChunk { entry, secret, stored: stored.into_values().collect(), stripe })
+        Ok(CheckedChunk { entry, secret, stored, stripe })
     }
 
     /// None if the data directory that gave the receipt is gone.
@@ -125,13 +128,13 @@ impl Session {
 
     fn page_of(
         &self,
-        UploadTarget { row, view, .. }: &UploadTarget,
+        target: &UploadTarget,
         first_index: u32,
         chunks: &[v1::PageChunk],
     ) -> Result<v1::AppendPage, DfsError> {
-        let id = row.id;
-        let chunks = self.check_page(id, row, view, first_index, chunks)?;
-        let (key, _) = self.upload_key(view, id, row)?;
+        let id = target.row.id;
+        let chunks = self.check_page(id, &target.row, &target.view, first_index, chunks)?;
+        let key = self.keys_of(target)?.key;
         let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());
         for CheckedChunk { entry, secret, stored, stripe } in chunks {
             entries.push(entry);

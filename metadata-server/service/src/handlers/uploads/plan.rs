@@ -9,16 +9,15 @@ use chunk_format::seal::{content_secret, plain_length};
 use dfs_proto::v1;
 use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, Step, UploadId};
-use metadata_core::authz::Viewer;
+use metadata_core::authz::{Authorized, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::placement::{Candidate, place, place_healthy};
-use metadata_core::query;
+use metadata_core::query::{self, UploadView};
 use metadata_core::rows::ChunkKey;
 use metadata_core::spread::Spread;
 use replica_manager::node_registry::heartbeats::Verdict;
 use replica_manager::{GrantFor, NodeAt, NodeTable};
 
-use super::deferred::UploadTarget;
 use super::full_nodes::spread_over_domains;
 use super::sampled_placement::PlacementRequest;
 use super::stripes::{StripePlanning, direct_code};
@@ -50,12 +49,14 @@ impl Session {
     ) -> Result<v1::PlanChunksResponse, DfsError> {
         let id = UploadId::from_slice(&request.upload_id)?;
         self.still_admitted().await?;
-        self.plan_for(&self.upload_target(id, &request.deferral).await?, &request).await
+        let target = self.upload_target(id, &request.deferral).await?;
+        self.plan_for(&target.row, &target.view, &request).await
     }
 
     pub(super) async fn plan_for(
         &self,
-        UploadTarget { row, view, .. }: &UploadTarget,
+        row: &Authorized<UploadView>,
+        view: &StateView,
         request: &v1::PlanChunksRequest,
     ) -> Result<v1::PlanChunksResponse, DfsError> {
         let id = row.id;
@@ -98,8 +99,7 @@ impl Session {
                     continue;
                 }
                 self.parts().registry.plan_again(id, chunk_id);
-                let mut seed = realm.to_vec();
-                seed.extend_from_slice(chunk_id.as_bytes());
+                let seed = [&realm.0[..], &chunk_id.0[..]].concat();
                 let stripe =
                     striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, &seed));
                 let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed);
@@ -121,19 +121,17 @@ impl Session {
             let lifetime_ms =
                 if request.sealed.is_empty() { SHORT_GRANT_LIFETIME_MS } else { GRANT_LIFETIME_MS };
             // A grant is for one realm, so replicas and shards get different ones.
-            let grants_for = |shards: bool, realm| {
+            let grant_for =
+                GrantFor::caller(self.principal()?, id.0, realm, &view_of(view))?.lasting(lifetime_ms);
+            let grants_for = |shards: bool, grant_for: &GrantFor| {
                 let mut bytes = BTreeMap::new();
                 for chunk in chosen.iter().filter(|chunk| chunk.code.is_some() == shards) {
                     chunk.nodes.iter().for_each(|node| *bytes.entry(node.clone()).or_default() += chunk.each);
                 }
-                self.put_grants(
-                    &table,
-                    &GrantFor::caller(self.principal()?, id.0, realm, &view_of(view))?.lasting(lifetime_ms),
-                    &bytes,
-                )
+                self.put_grants(&table, grant_for, &bytes)
             };
             let (for_replicas, for_shards) =
-                (grants_for(false, realm)?, grants_for(true, realm.of_shards())?);
+                (grants_for(false, &grant_for)?, grants_for(true, &grant_for.for_shards())?);
             let (user, now) = (self.principal_id()?, self.operations.now());
             for Chosen { index, id: chunk_id, code, nodes, each } in chosen {
                 self.parts().registry.reserve((id, user), chunk_id, &nodes, each, now);
@@ -156,6 +154,9 @@ impl Session {
         policy: &v1::Policy,
         sealed: &[v1::SealedChunk],
     ) -> Result<BTreeSet<(ChunkId, u64)>, DfsError> {
+        if sealed.is_empty() {
+            return Ok(BTreeSet::new());
+        }
         let min_ack = policy.min_ack as usize;
         let recovered_at = query::recovered_at(view)?;
         let mut listed = Vec::with_capacity(sealed.len());

@@ -25,7 +25,7 @@ use super::deferred::{UploadTarget, content_of};
 use super::multipart::check_level;
 use crate::handlers::files::labels::seal_etag;
 use crate::handlers::files::read::compression_unsupported;
-use crate::pipeline::session::Session;
+use crate::pipeline::session::{Session, UploadKeys};
 use crate::raft::StateView;
 
 /// Pages read from the state at a time.
@@ -245,27 +245,28 @@ impl Session {
             true => self.defer(&view, &request.mutation, &begin).await?,
             false => None,
         };
-        let (upload, position) = match &deferral {
-            Some(_) => (upload, view.position().0),
+        let (position, deferral, (row, view)) = match deferral {
+            Some((deferral, signed)) => {
+                (view.position().0, signed, self.just_deferred(upload, deferral).await?)
+            }
             None => {
                 let result = self.propose(&request.mutation, Kind::BeginUpload(begin)).await?;
                 // If this is a repeated request, the state has what the first try wrote. Another build may have handled it,
                 // and may have made another id from the same request.
-                (UploadId::from_slice(&result.created_id)?, result.position)
+                let upload = UploadId::from_slice(&result.created_id)?;
+                (result.position, bytes::Bytes::new(), self.upload_to_write(upload).await?)
             }
         };
-        let deferral = deferral.unwrap_or_default();
-        let target = self.upload_target(upload, &deferral).await?;
         // A caller who gets no plan asks for it, and learns the reason then.
         let first_plan = match &request.first_plan {
-            Some(plan) => self.plan_for(&target, plan).await.ok(),
+            Some(plan) => self.plan_for(&row, &view, plan).await.ok(),
             None => None,
         };
         Ok(v1::InitUploadResponse {
-            upload_id: upload.to_vec().into(),
-            file_id: file_written_to(&target.view, self.viewer()?, &target.row)?,
-            realm_id: target.row.realm_id.clone(),
-            policy: target.row.policy,
+            upload_id: row.id.to_vec().into(),
+            file_id: file_written_to(&view, self.viewer()?, &row)?,
+            realm_id: row.realm_id.clone(),
+            policy: row.policy,
             position,
             chunk_size: chunk_bytes_at(0),
             deferral,
@@ -379,7 +380,8 @@ impl Session {
                 let mut hasher = PagesHasher::new();
                 page.iter().for_each(|page| hasher.page(&page.clear, &page.sealed));
                 let (pages, hash) = (u32::from(page.is_some()), hasher.finish());
-                self.seal_commit(view, row, Manifest { chunks: has.0, size: has.1, pages, hash }, facts)?
+                let manifest = Manifest { chunks: has.0, size: has.1, pages, hash };
+                self.seal_commit(self.keys_of(&target)?, manifest, facts)?
             } else {
                 self.commit_of(view.clone(), id, row, facts).await?
             };
@@ -462,19 +464,17 @@ impl Session {
         self.must_have_its_chunks(id, row, &view).await?;
         let (pages, scanned) = (row.pages, view.clone());
         let hash = self.scan(move |_| hash_pages(&scanned, id, pages)).await?;
-        self.seal_commit(&view, row, Manifest { chunks: row.chunks, size: row.bytes, pages, hash }, facts)
+        let manifest = Manifest { chunks: row.chunks, size: row.bytes, pages, hash };
+        self.seal_commit(self.upload_keys(&view, id, row)?, manifest, facts)
     }
 
     fn seal_commit(
         &self,
-        view: &StateView,
-        row: &UploadView,
+        UploadKeys { kek, key, bound }: UploadKeys,
         manifest: Manifest,
         facts: Facts,
     ) -> Result<v1::CommitUpload, DfsError> {
-        let id = row.id;
-        let (key, bound) = self.upload_key(view, id, row)?;
-        let kek = self.kek_of(view, bound.bucket)?;
+        let id = bound.upload;
         let root = Root {
             size: manifest.size,
             chunks: manifest.chunks,

@@ -21,7 +21,7 @@ use super::chosen::{Chosen, NAMES_HASH_BYTES, hash_of_names};
 use super::takes_parts;
 use crate::handlers::files::labels::check_etag;
 use crate::handlers::uploads::transaction::{Facts, check_compression, check_metadata};
-use crate::pipeline::session::Session;
+use crate::pipeline::session::{Session, UploadKeys};
 use crate::raft::StateView;
 
 /// A call that has worked for so long answers how far it got. A member that passed it on waits at least 4 s.
@@ -116,8 +116,7 @@ impl Session {
     ) -> Result<v1::CompleteMultipartResponse, DfsError> {
         takes_parts(id, row)?;
         let began = Instant::now();
-        let (key, bound) = self.upload_key(&view, id, row)?;
-        let kek = self.kek_of(&view, bound.bucket)?;
+        let UploadKeys { kek, key, bound } = self.upload_keys(&view, id, row)?;
         check_etag(request.etag.as_ref())?;
         // Everything that the commit could refuse is looked at first.
         let root = open_root(&key, &bound, &row.sealed_root)?;

@@ -23,7 +23,7 @@ use crate::handlers::buckets::access::owner_of_all;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::files::labels::{part_label, shown_part};
 use crate::handlers::files::namespace::OwnerNames;
-use crate::pipeline::session::Session;
+use crate::pipeline::session::{Session, UploadKeys};
 use crate::raft::StateView;
 
 /// No id of an upload is higher.
@@ -130,7 +130,7 @@ impl Session {
         let more = page.len() > limit;
         page.truncate(limit);
         let owner = owner_of_all(view, bucket)?;
-        let (key, bound) = self.upload_key(view, id, &row)?;
+        let UploadKeys { key, bound, .. } = self.upload_keys(view, id, &row)?;
         let upload = v1::MultipartInfo {
             expiration: query::upload_expiration(view, &row)?,
             user_metadata: open_root(&key, &bound, &row.sealed_root)?.user_metadata.into_iter().collect(),
