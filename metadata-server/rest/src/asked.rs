@@ -2,6 +2,7 @@
 //! parameters, and they are read and checked before the handler runs. So no handler can forget a check.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
 use axum::extract::{FromRequest, FromRequestParts, Path, Request};
 use chunk_format::link::LinkSecret;
@@ -19,7 +20,7 @@ use metadata_server_service::pipeline::{Call, Operation, Operations, auth};
 /// A request whose query string the handler reads.
 pub struct Asked {
     operations: Operations,
-    call: Call,
+    call: Arc<Call>,
     query: Option<String>,
 }
 

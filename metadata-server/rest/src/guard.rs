@@ -1,6 +1,8 @@
 //! Checks that every request passes before a handler sees it: bounds on its headers, a credential, and a form of answer
 //! that it accepts. Also sets the headers that every answer has.
 
+use std::sync::Arc;
+
 use axum::extract::{Request, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::middleware::Next;
@@ -51,11 +53,11 @@ pub async fn authenticate(
         return Ok(tonic::Status::unimplemented("there is no such method").into_http());
     }
     // Gateways speak gRPC.
-    let call = auth::authenticate(&rest.operations, request.headers(), false, None).await?;
+    let call = Arc::new(auth::authenticate(&rest.operations, request.headers(), false, None).await?);
     transport::admit_user(request.extensions(), call.principal());
-    request.extensions_mut().insert(call);
-    let bodies = rest.memory.budget(&rest.operations, request.extensions());
-    Ok(rest.operations.run_bounded(bodies, request, next).await?)
+    request.extensions_mut().insert(Arc::clone(&call));
+    let bodies = rest.memory.budget(&rest.operations, &call);
+    Ok(rest.operations.run_bounded(bodies, Some(&call), request, |request| next.run(request)).await?)
 }
 
 /// For requests without a credential, which have a room of their own.
@@ -64,7 +66,7 @@ pub async fn bound_body(
     request: Request,
     next: Next,
 ) -> Result<Response, Problem> {
-    Ok(operations.run_bounded(&strangers, request, next).await?)
+    Ok(operations.run_bounded(&strangers, None, request, |request| next.run(request)).await?)
 }
 
 fn is_grpc(request: &Request) -> bool {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use dfs_types::{DfsError, ErrorCode};
 use metrics::{counter, histogram};
 use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
-use server_kit::metrics::Metric;
+use server_kit::metrics::{Metric, Series};
 use tokio::time::Instant;
 
 /// What this server records beside [`server_kit::metrics::COMMON`].
@@ -327,7 +327,8 @@ pub fn begin(methods: impl Iterator<Item = &'static str>) {
 /// Counts one operation by its name and code, and logs it.
 pub fn operation(method: &'static str, error: Option<&DfsError>, started: Instant) {
     let code = error.map_or("ok", |error| error.code.as_str());
-    let micros = started.elapsed().as_micros() as u64;
+    let took = started.elapsed();
+    let micros = took.as_micros() as u64;
     match error {
         None => tracing::debug!(method, micros, "done"),
         Some(error) => match error.code {
@@ -337,11 +338,18 @@ pub fn operation(method: &'static str, error: Option<&DfsError>, started: Instan
             _ => tracing::debug!(method, code, %error, micros, "refused"),
         },
     }
-    counter!("fs_operations_total", "method" => method, "code" => code).increment(1);
-    histogram!("fs_operation_duration_seconds", "method" => method).record(started.elapsed());
+    static BY_OUTCOME: Series<(&str, &str), (metrics::Counter, metrics::Histogram)> = Series::new();
+    let register = || {
+        let count = counter!("fs_operations_total", "method" => method, "code" => code);
+        (count, histogram!("fs_operation_duration_seconds", "method" => method))
+    };
+    BY_OUTCOME.with(&(method, code), register, |(count, duration)| {
+        count.increment(1);
+        duration.record(took);
+    });
     match (method, error) {
-        ("OpenRead", None) => histogram!("fs_download_duration_seconds").record(started.elapsed()),
-        ("PutInline", None) => histogram!("fs_upload_duration_seconds").record(started.elapsed()),
+        ("OpenRead", None) => histogram!("fs_download_duration_seconds").record(took),
+        ("PutInline", None) => histogram!("fs_upload_duration_seconds").record(took),
         _ => {}
     }
 }

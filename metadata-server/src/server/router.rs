@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_fn_with_state;
 use dfs_proto::v1::cluster_server::ClusterServer;
 use dfs_proto::v1::enrollment_server::EnrollmentServer;
 use dfs_proto::v1::gateway_server::GatewayServer;
@@ -12,6 +11,7 @@ use dfs_proto::v1::restarts_server::RestartsServer;
 use dfs_proto::v1::watch_server::WatchServer;
 use dfs_types::DfsError;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, MAX_LOGIN_BYTES};
+use server_kit::middleware::from_fn_with_state;
 use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown};
 use tokio::task::JoinHandle;
 use tonic::service::Routes;
@@ -25,7 +25,7 @@ use crate::handlers::cluster::restarts::RestartService;
 use crate::handlers::enrollment::service::EnrollmentService;
 use crate::handlers::gateway::GatewayService;
 use crate::pipeline::grpc::{ClusterService, LoginService, metadata_routes};
-use crate::pipeline::grpc_guard::{bounded, bounded_by_role, for_any_server, for_servers, with_key};
+use crate::pipeline::grpc_guard::{bounded, for_any_server, for_servers, with_key};
 use crate::pipeline::request_memory::RequestMemory;
 use crate::pipeline::{Operations, recorded};
 use crate::rest::{self, Rest};
@@ -59,7 +59,7 @@ pub(super) fn router(
     let memory = RequestMemory::new(body_bytes);
     let strangers = BodyLimits::for_strangers(body_bytes);
     let most = MAX_GRPC_MESSAGE_BYTES - FORWARD_OVERHEAD_BYTES;
-    let metadata = metadata_routes(operations.clone(), most);
+    let metadata = metadata_routes(operations.clone(), memory.clone(), most);
     let cluster = ClusterServer::new(ClusterService(operations.clone())).max_decoding_message_size(most);
     let raft = operations.parts.consensus.raft_service(Arc::new(operations.clone()));
     let health_service = GrpcHealth::service(health.clone(), SERVICES);
@@ -72,7 +72,7 @@ pub(super) fn router(
     let watch = WatchServer::new(WatchService(operations.clone())).max_decoding_message_size(most);
     let watch =
         bounded(grpc().add_service(watch).into_axum_router(), &BodyLimits::with_room(body_bytes), operations);
-    let for_clients = bounded_by_role(metadata, &memory, operations).merge(reflection).merge(watch);
+    let for_clients = reflection.merge(watch);
     let recovery = RecoveryService::server(operations.clone(), again);
     let recovery = grpc().add_service(recovery).into_axum_router();
     // Only administrators get into this room, so users cannot keep them from a recovery.
@@ -92,6 +92,7 @@ pub(super) fn router(
     let for_all =
         grpc().add_service(health_service).add_service(login).add_service(enrollment).into_axum_router();
     let grpc = with_key(for_clients, operations)
+        .merge(metadata)
         .merge(for_servers(for_nodes, Role::ChunkServer, operations))
         .merge(for_servers(for_gateways, Role::Gateway, operations))
         .merge(for_servers(for_members, Role::MetadataServer, operations))
@@ -99,11 +100,10 @@ pub(super) fn router(
         .merge(bounded(for_all, &strangers, operations));
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     let audit = operations.parts.audit.clone();
+    let outermost = from_fn_with_state(methods, server_kit::observe::middleware);
     Ok(rest::router(Rest { operations: operations.clone(), metrics, memory }, strangers, health)
         .merge(grpc)
-        .layer(from_fn_with_state(audit, origin::middleware))
-        .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
-        .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))
+        .layer((outermost, from_fn_with_state(audit, origin::middleware))))
 }
 
 /// Metrics without a credential, on an address of their own that the operator chose.

@@ -117,10 +117,12 @@ impl Log {
     /// Nothing of the block counts then, and the next try can succeed.
     pub fn append(&mut self, records: Vec<Bytes>) -> io::Result<()> {
         let mut end = self.end;
-        let value = rows::encode(&end.append(records));
-        let mut bytes = Vec::with_capacity(4 + value.len());
-        bytes.extend_from_slice(&(value.len() as u32).to_be_bytes());
-        bytes.extend_from_slice(&value);
+        let block = end.append(records);
+        let length = 1 + block.encoded_len();
+        let mut bytes = Vec::with_capacity(4 + length);
+        bytes.extend_from_slice(&(length as u32).to_be_bytes());
+        bytes.push(rows::FORMAT);
+        block.encode(&mut bytes).expect("a Vec grows");
         let open = self.writable()?;
         if let Err(error) = (&*open.file).write_all(&bytes) {
             if open.file.set_len(open.bytes).is_err() {

@@ -30,9 +30,10 @@ use dfs_proto::v1;
 use dfs_types::limits::{
     AUDIT_BYTES, MAX_AUDIT_DISK_SHARE, MAX_REFUSALS_PER_HEARTBEAT, MAX_WAITING_RECORDS, MIN_AUDIT_BYTES,
 };
-use dfs_types::{Clock, DfsError, ErrorCode, NodeId};
+use dfs_types::{Clock, DfsError, ErrorCode, NodeId, PrincipalId};
 use metadata_core::audit::{Alarms, End, Rule, Subject};
 use metrics::{counter, gauge};
+use prost::Message as _;
 use tokio::sync::{mpsc, oneshot};
 
 use self::file::Log;
@@ -163,7 +164,10 @@ impl Audit {
     /// Writes a record, and returns when it is written. False: it could not be.
     pub async fn record(&self, record: v1::AuditRecord) -> bool {
         let (written, answer) = oneshot::channel();
-        let item = Item::Record(Box::new(record), Some(written));
+        let is_read =
+            record.error == 0 && record.asked.as_ref().is_some_and(|asked| asked.operation == "OpenRead");
+        let reader = if is_read { PrincipalId::from_slice(&record.principal_id).ok() } else { None };
+        let item = Item::Record { encoded: record.encode_to_vec().into(), reader, written };
         self.items.send(item).await.is_ok() && answer.await.unwrap_or(false)
     }
 

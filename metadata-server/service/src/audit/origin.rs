@@ -5,10 +5,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::Next;
 use axum::response::Response;
 use dfs_proto::status::{is_refusal, refusal_in};
 use dfs_types::{DfsError, ErrorCode};
+use server_kit::middleware::Next;
 use transport::{Role, require_peer};
 
 use super::Audit;
@@ -51,7 +51,7 @@ pub fn has_record() -> bool {
 /// What metadata servers ask of each other. These calls are too many to look at.
 const MEMBERS_CALLS: &str = "/dfs.v1.Raft/";
 
-/// Middleware (`axum::middleware::from_fn_with_state`) around all routes.
+/// Middleware (`server_kit::middleware::from_fn_with_state`) around all routes.
 pub async fn middleware(State(audit): State<Audit>, mut request: Request, next: Next) -> Response {
     let is_for_members = request.uri().path().starts_with(MEMBERS_CALLS);
     if is_for_members && require_peer(request.extensions(), Role::MetadataServer).is_ok() {

@@ -25,8 +25,13 @@ use crate::space::Space;
 const MOST_BLOCK_BYTES: usize = 1 << 20;
 
 pub(super) enum Item {
-    /// The sender gets to know whether it was written.
-    Record(Box<v1::AuditRecord>, Option<oneshot::Sender<bool>>),
+    Record {
+        /// By its caller, because one thread does all the rest.
+        encoded: Bytes,
+        /// Who has opened a file, for the alarms.
+        reader: Option<PrincipalId>,
+        written: oneshot::Sender<bool>,
+    },
     /// Something that is recorded elsewhere, or not at all, and is counted so many times for the alarms.
     Happened(Rule, Subject, u64),
     /// So many times.
@@ -62,9 +67,12 @@ struct Block {
 
 impl Block {
     fn add(&mut self, record: &v1::AuditRecord) {
-        let record = record.encode_to_vec();
+        self.add_encoded(record.encode_to_vec().into());
+    }
+
+    fn add_encoded(&mut self, record: Bytes) {
         self.bytes += record.len();
-        self.records.push(record.into());
+        self.records.push(record);
     }
 
     fn is_full(&self) -> bool {
@@ -75,16 +83,15 @@ impl Block {
 impl Writer {
     /// Writes until it gets the order to stop, or nobody is left who could send something.
     pub fn run(mut self, mut items: mpsc::Receiver<Item>) {
-        let mut stop = false;
+        let (mut stop, mut block) = (false, Block::default());
         while !stop {
             let mut next = items.blocking_recv().or(Some(Item::Stop));
-            let mut block = Block::default();
             while let Some(item) = next {
                 stop |= matches!(item, Item::Stop);
                 self.take(item, &mut block);
                 next = if block.is_full() { None } else { items.try_recv().ok() };
             }
-            self.write(block);
+            self.write(&mut block);
         }
         if let Some(file) = self.log.file()
             && let Err(error) = file.sync_data()
@@ -96,12 +103,9 @@ impl Writer {
     fn take(&mut self, item: Item, block: &mut Block) {
         let now = self.clock.monotonic_millis();
         let burst = match item {
-            Item::Record(record, waiting) => {
-                block.add(&record);
-                block.waiting.extend(waiting);
-                let reads = record.error == 0
-                    && record.asked.as_ref().is_some_and(|asked| asked.operation == "OpenRead");
-                let reader = PrincipalId::from_slice(&record.principal_id).ok().filter(|_| reads);
+            Item::Record { encoded, reader, written } => {
+                block.add_encoded(encoded);
+                block.waiting.push(written);
                 reader.and_then(|reader| self.alarms.count(Rule::Reads, Subject::User(reader), 1, now))
             }
             Item::Happened(rule, subject, times) => self.alarms.count(rule, subject, times, now),
@@ -161,7 +165,8 @@ impl Writer {
         drop(self.events.try_send(record));
     }
 
-    fn write(&mut self, mut block: Block) {
+    /// Leaves the block empty.
+    fn write(&mut self, block: &mut Block) {
         let count = block.records.len() as u64;
         // What could not be written is tried again with every block, and each second.
         if count == 0 && self.lost == 0 {
@@ -170,11 +175,13 @@ impl Writer {
         let gap = (self.lost > 0)
             .then(|| event("audit_not_written", format!("records={}", self.lost), self.clock.unix_millis()));
         gap.iter().for_each(|gap| block.add(gap));
+        let records = std::mem::take(&mut block.records);
         // The last room on a disk is for the log of the cluster.
         let written = match self.space.is_full() {
             true => Err(std::io::ErrorKind::StorageFull.into()),
-            false => self.log.append(block.records),
+            false => self.log.append(records),
         };
+        block.bytes = 0;
         match &written {
             Ok(()) => {
                 self.lost = 0;
@@ -195,7 +202,7 @@ impl Writer {
         }
         gauge!("fs_audit_writable").set(f64::from(u8::from(written.is_ok())));
         self.shared.is_failing.store(written.is_err(), Ordering::Relaxed);
-        for waiting in block.waiting {
+        for waiting in block.waiting.drain(..) {
             // Who has hung up does not want to know.
             let _ = waiting.send(written.is_ok());
         }

@@ -1,6 +1,7 @@
 //! A call: who makes it, its request id, and until when the answer is wanted.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -53,19 +54,21 @@ pub struct Call {
 impl Call {
     /// A call that may take `limit`, or the default and at most that.
     pub fn new(who: Who, limit: Option<Duration>) -> Self {
+        let address = origin::address().map_or_else(Bytes::new, address_bytes);
+        Self::with_facts(who, limit, RequestFacts { address, ..Default::default() })
+    }
+
+    /// The same with the facts that a ticket names, in place of those of the connection.
+    pub(crate) fn with_facts(who: Who, limit: Option<Duration>, facts: RequestFacts) -> Self {
         let most = Duration::from_millis(DEFAULT_DEADLINE_MS);
-        let from = origin::address();
         Self {
             who,
             certificate: None,
             request_id: request_id::current().unwrap_or_else(RequestIdText::generate),
             deadline: Instant::now() + limit.map_or(most, |limit| limit.min(most)),
-            from,
+            from: origin::address(),
             scope: None,
-            facts: RequestFacts {
-                address: from.map_or_else(Bytes::new, address_bytes),
-                ..Default::default()
-            },
+            facts,
             by_link: false,
             barrier: None,
         }
@@ -84,9 +87,9 @@ impl Call {
     ///
     /// # Errors
     /// `unauthenticated` if there is none. So nothing runs without a caller, even if a route should ever miss the check.
-    pub fn of(extensions: &http::Extensions) -> Result<Self, DfsError> {
+    pub fn of(extensions: &http::Extensions) -> Result<Arc<Self>, DfsError> {
         let refused = || DfsError::new(ErrorCode::Unauthenticated, "this request was not authenticated");
-        extensions.get::<Self>().cloned().ok_or_else(refused)
+        extensions.get::<Arc<Self>>().cloned().ok_or_else(refused)
     }
 
     /// Zero for a server.

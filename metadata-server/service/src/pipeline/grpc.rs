@@ -1,6 +1,9 @@
-//! The gRPC services. They hand messages on to the operations unchanged. `grpc_guard.rs` has checked the caller before.
+//! The gRPC services. They hand messages on to the operations unchanged. `grpc_guard.rs` checks the caller before.
+
+use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Body;
 use axum::handler::HandlerWithoutStateExt as _;
 use bytes::Bytes;
 use dfs_proto::codec::EncodedCodec;
@@ -16,9 +19,10 @@ use transport::{Role, require_peer};
 
 use super::Operations;
 use super::call::{Call, Who};
-use super::grpc_guard::time_limit;
+use super::grpc_guard::{response_of, run_with_key, time_limit};
 use super::methods::Method;
 use super::operation::{Decode, Operation, decoder};
+use super::request_memory::RequestMemory;
 use crate::handlers::cluster::certificates;
 use crate::handlers::users::login;
 
@@ -33,30 +37,51 @@ pub struct LoginService(pub Operations);
 #[derive(Clone)]
 pub struct ClusterService(pub Operations);
 
-/// The routes of the service `Metadata`: callers show an API key. A request may have `most_bytes`.
+/// The routes of the service `Metadata`: callers show an API key. A request may have `most_bytes`, within its caller's budget.
+/// Nearly all calls come here, so these routes call their guards themselves, and need no layers.
 ///
 /// The service that tonic generates would contain a copy of the whole way of a call for each of its methods.
 ///
 /// This is a service for axum, as that one is, and not a handler: a refusal by a handler gets a `content-length`, and gRPC has
 /// none.
-pub fn metadata_routes(operations: Operations, most_bytes: usize) -> Router {
-    let answer = move |request: http::Request<axum::body::Body>| {
-        let operations = operations.clone();
-        async move {
-            let name = request.uri().path().strip_prefix(METADATA).unwrap_or_default();
-            let Some(decode) = Method::from_name(name).and_then(decoder) else {
-                return Status::unimplemented("").into_http();
-            };
-            let mut grpc = Grpc::new(EncodedCodec).max_decoding_message_size(most_bytes);
-            grpc.unary(MetadataMethod { operations, decode }, request).await
-        }
-    };
+pub fn metadata_routes(operations: Operations, memory: RequestMemory, most_bytes: usize) -> Router {
+    let service = Arc::new(MetadataService { operations, memory, most_bytes });
+    let answer = move |request: http::Request<Body>| async move { service.serve(request).await };
     Router::new().route_service(&format!("{METADATA}{{*method}}"), answer.into_service())
+}
+
+struct MetadataService {
+    operations: Operations,
+    memory: RequestMemory,
+    most_bytes: usize,
+}
+
+impl MetadataService {
+    async fn serve(&self, request: http::Request<Body>) -> http::Response<Body> {
+        run_with_key(&self.operations, request, |call, request| self.serve_caller(call, request)).await
+    }
+
+    async fn serve_caller(&self, call: Arc<Call>, request: http::Request<Body>) -> http::Response<Body> {
+        let bodies = self.memory.budget(&self.operations, &call);
+        let next = |request| self.serve_method(Arc::clone(&call), request);
+        response_of(self.operations.run_bounded(bodies, Some(&*call), request, next).await)
+    }
+
+    async fn serve_method(&self, call: Arc<Call>, request: http::Request<Body>) -> http::Response<Body> {
+        let name = request.uri().path().strip_prefix(METADATA).unwrap_or_default();
+        let Some(decode) = Method::from_name(name).and_then(decoder) else {
+            return Status::unimplemented("").into_http();
+        };
+        let method = MetadataMethod { operations: self.operations.clone(), call, decode };
+        let mut grpc = Grpc::new(EncodedCodec).max_decoding_message_size(self.most_bytes);
+        grpc.unary(method, request).await.map(Body::new)
+    }
 }
 
 /// One method of the service `Metadata`.
 struct MetadataMethod {
     operations: Operations,
+    call: Arc<Call>,
     decode: Decode,
 }
 
@@ -65,14 +90,11 @@ impl UnaryService<Bytes> for MetadataMethod {
     type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
 
     fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (operations, decode) = (self.operations.clone(), self.decode);
+        let (operations, call, decode) = (self.operations.clone(), Arc::clone(&self.call), self.decode);
+        let message = request.into_inner();
         Box::pin(async move {
-            let (_, extensions, message) = request.into_parts();
             let message = decode(message)?;
-            let answer = match Call::of(&extensions) {
-                Ok(call) => operations.call_encoded(&call, &*message).await,
-                Err(error) => Err(error),
-            };
+            let answer = operations.call_encoded(&call, &*message).await;
             answer.map(Response::new).map_err(|error| to_status(&error))
         })
     }

@@ -2,20 +2,20 @@
 //! checks both before it reads the body, so it never decodes anything that a stranger sends. REST does the same in
 //! `rest/guard.rs`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use dfs_proto::status::{ERROR_TRAILER, to_status};
 use dfs_proto::{members, signed, v1};
 use dfs_types::{DfsError, ErrorCode};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderName, HeaderValue};
+use server_kit::middleware::{Next, from_fn, from_fn_with_state};
 use tonic::{Code, Status};
 use transport::{BodyLimits, Role, require_peer};
 
-use super::request_memory::RequestMemory;
 use super::{Call, Operations, auth};
 use crate::handlers::cluster::certificates;
 use crate::handlers::gateway::along;
@@ -32,7 +32,7 @@ pub fn for_servers(routes: Router, role: Role, operations: &Operations) -> Route
 
 /// Routes for servers of any role.
 pub fn for_any_server(routes: Router) -> Router {
-    routes.layer(axum::middleware::from_fn(check_any_certificate))
+    routes.layer(from_fn(check_any_certificate))
 }
 
 /// Routes whose requests are short. Each must arrive in time, and all of them together have a bound.
@@ -40,25 +40,32 @@ pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> 
     routes.layer(from_fn_with_state((operations.clone(), bodies.clone()), bound_body))
 }
 
-/// The same behind [`with_key`], within the budget of the caller.
-pub fn bounded_by_role(routes: Router, memory: &RequestMemory, operations: &Operations) -> Router {
-    routes.layer(from_fn_with_state((operations.clone(), memory.clone()), bound_body_by_role))
+async fn check_key(State(operations): State<Operations>, request: Request, next: Next) -> Response {
+    let next = |call: Arc<Call>, mut request: Request| {
+        request.extensions_mut().insert(call);
+        next.run(request)
+    };
+    run_with_key(&operations, request, next).await
 }
 
-async fn check_key(State(operations): State<Operations>, mut request: Request, next: Next) -> Response {
+/// Runs `next` only for a caller with a good credential. It is [`with_key`] without the allocations of a layer.
+pub(super) async fn run_with_key<F: Future<Output = Response>>(
+    operations: &Operations,
+    request: Request,
+    next: impl FnOnce(Arc<Call>, Request) -> F,
+) -> Response {
     let by_gateway = require_peer(request.extensions(), Role::Gateway).is_ok();
     let limit = time_limit(request.headers());
     let wants_members = request.headers().contains_key(members::HEADER);
-    let (call, admitted) = identify(&operations, request.headers(), by_gateway, limit).await;
+    let (call, admitted) = identify(operations, request.headers(), by_gateway, limit).await;
     let mut response = match call {
         Ok(mut call) => {
             call.facts.plain_http =
                 by_gateway && request.headers().contains_key(dfs_proto::plain_http::HEADER);
             transport::admit_user(request.extensions(), call.principal());
-            request.extensions_mut().insert(call);
-            let mut response = next.run(request).await;
+            let mut response = next(Arc::new(call), request).await;
             if wants_members {
-                let named = members::to_header(&addresses(&operations));
+                let named = members::to_header(&addresses(operations));
                 if let Ok(value) = HeaderValue::from_str(&named) {
                     response.headers_mut().insert(members::HEADER, value);
                 }
@@ -69,7 +76,7 @@ async fn check_key(State(operations): State<Operations>, mut request: Request, n
     };
     if let Some(Ok(mut admitted)) = admitted.map(|answer| HeaderValue::try_from(signed::to_header(&answer))) {
         admitted.set_sensitive(true);
-        response.headers_mut().insert(signed::HEADER, admitted);
+        response.headers_mut().insert(HeaderName::from_static(signed::HEADER), admitted);
     }
     response
 }
@@ -124,17 +131,13 @@ async fn bound_body(
     request: Request,
     next: Next,
 ) -> Response {
-    let answer = operations.run_bounded(&bodies, request, next).await;
-    answer.map_or_else(|error| refusal(&error), refusal_of_message)
+    let call = request.extensions().get::<Arc<Call>>().cloned();
+    response_of(operations.run_bounded(&bodies, call.as_deref(), request, |request| next.run(request)).await)
 }
 
-async fn bound_body_by_role(
-    State((operations, memory)): State<(Operations, RequestMemory)>,
-    request: Request,
-    next: Next,
-) -> Response {
-    let bodies = memory.budget(&operations, request.extensions()).clone();
-    bound_body(State((operations, bodies)), request, next).await
+/// The outcome of [`Operations::run_bounded`], for a caller of gRPC.
+pub(super) fn response_of(outcome: Result<Response, DfsError>) -> Response {
+    outcome.map_or_else(|error| refusal(&error), refusal_of_message)
 }
 
 fn refusal(error: &DfsError) -> Response {

@@ -11,19 +11,21 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::{Request, State};
-use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use dfs_proto::status::{refusal_in, to_status};
 use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_proto::{About, v1};
-use dfs_types::ids::{from_hex, hex};
+use dfs_types::ids::from_hex;
 use dfs_types::{DfsError, ErrorCode};
+use futures::future::BoxFuture;
 use metadata_core::audit::{Rule, Subject};
 use metadata_core::authz::EVERYONE;
 use metadata_core::query::UploadView;
 use metadata_core::rights::{Operation, Right};
+use server_kit::middleware::Next;
+use server_kit::request_id::RequestIdText;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 use transport::BodyLimits;
@@ -31,7 +33,7 @@ use transport::BodyLimits;
 use super::call::{Call, Who};
 use super::methods::Method;
 use super::operation::AnyOperation;
-use super::session::Session;
+use super::session::{Session, path_in};
 use super::{Operations, auth};
 use crate::audit::origin;
 use crate::audit::refusals::{Refusal, SERVER, address_bytes};
@@ -47,11 +49,14 @@ pub struct Noted {
     operation: &'static str,
     about: About,
     address: Option<IpAddr>,
-    request_id: String,
+    /// None: there is no call.
+    request_id: Option<RequestIdText>,
     /// The path, if the request named the file by an id.
     path: OnceLock<String>,
     /// The file that an upload makes if its name is free.
     new_file: OnceLock<Bytes>,
+    /// Of the version that this call writes, for its event.
+    pub(crate) sealed_headers: OnceLock<Bytes>,
     /// No record is needed: a command has it, or this continues another call.
     is_recorded: AtomicBool,
 }
@@ -67,9 +72,10 @@ impl Noted {
             operation: "",
             about: About::default(),
             address: None,
-            request_id: String::new(),
+            request_id: None,
             path: OnceLock::new(),
             new_file: OnceLock::new(),
+            sealed_headers: OnceLock::new(),
             is_recorded: AtomicBool::new(true),
         })
     }
@@ -79,7 +85,7 @@ impl Noted {
         match method {
             // No disk may have the id from which an API key is computed, or with which one gets the secret of an S3 key.
             Method::CreatePrincipal | Method::CreateApiKey | Method::CreateS3Key | Method::InviteUser => {
-                Self { request_id: hide_request_text(&noted.request_id), ..noted }
+                Self { request_id: RequestIdText::parse(&hide_request_text(noted.request_id())), ..noted }
             }
             _ => noted,
         }
@@ -90,9 +96,10 @@ impl Noted {
             operation,
             about,
             address: call.from,
-            request_id: call.request_id.to_string(),
+            request_id: Some(call.request_id.clone()),
             path: OnceLock::new(),
             new_file: OnceLock::new(),
+            sealed_headers: OnceLock::new(),
             is_recorded: AtomicBool::new(false),
         }
     }
@@ -124,10 +131,17 @@ impl Noted {
         self.path.get().unwrap_or(&self.about.path)
     }
 
+    fn request_id(&self) -> &str {
+        self.request_id.as_ref().map_or("", RequestIdText::as_str)
+    }
+
     /// For a record whose request id, if it has one, is `id`.
     fn asked(&self, id: &[u8]) -> v1::Asked {
         let path = self.path().to_owned();
-        let request_id = if hex(id) == self.request_id { String::new() } else { self.request_id.clone() };
+        let text = self.request_id();
+        let is_hex_of_id = from_hex::<16>(text).is_some_and(|own| own == id)
+            && !text.bytes().any(|byte| byte.is_ascii_uppercase());
+        let request_id = if is_hex_of_id { String::new() } else { text.to_owned() };
         v1::Asked {
             operation: self.operation.to_owned(),
             path,
@@ -139,7 +153,7 @@ impl Noted {
 
     fn record(&self, call: &Call, error: Option<&DfsError>, unix_ms: u64) -> v1::AuditRecord {
         // Ids of our clients have 16 bytes, and take less room like this.
-        let id = from_hex::<16>(&self.request_id).map_or_else(Vec::new, Vec::from);
+        let id = from_hex::<16>(self.request_id()).map_or_else(Vec::new, Vec::from);
         let mut record = v1::AuditRecord {
             unix_ms,
             asked: Some(self.asked(&id)),
@@ -244,34 +258,30 @@ impl Operations {
     ///
     /// # Errors
     /// Those of [`BodyLimits::run`].
-    pub async fn run_bounded(
+    pub async fn run_bounded<F: Future<Output = Response>>(
         &self,
         bodies: &BodyLimits,
+        call: Option<&Call>,
         request: Request,
-        next: Next,
+        next: impl FnOnce(Request) -> F,
     ) -> Result<Response, DfsError> {
-        let call = request.extensions().get::<Call>().cloned();
-        let user = call.as_ref().map(Call::takes_places_of);
         let uri = request.uri().clone();
-        match (bodies.run(request, next, user).await, call) {
-            (Err(error), Some(call)) if !call.by_link => {
-                self.write_record(&call, &Noted::unread(&call, without_values(uri.path())), Some(&error))
-                    .await;
-                Err(error)
-            }
-            (Ok(response), Some(call)) if !call.by_link => {
-                let refusal = refusal_in(&response);
-                if let Some(code) = refusal
-                    && !origin::has_record()
-                    && !self.has_ended(&call)
-                {
-                    let noted = Noted::unread(&call, without_values(uri.path()));
-                    self.write_record(&call, &noted, Some(&DfsError::new(code, ""))).await;
-                }
-                Ok(response)
-            }
-            (answer, _) => answer,
+        let answer = bodies.run_with(request, call.map(Call::takes_places_of), next).await;
+        let Some(call) = call.filter(|call| !call.by_link) else { return answer };
+        let unrecorded = match &answer {
+            Err(error) => Some(error.code),
+            Ok(response) => refusal_in(response).filter(|_| !origin::has_record() && !self.has_ended(call)),
+        };
+        if let Some(code) = unrecorded {
+            self.record_unread(call, uri.path(), code).await;
         }
+        answer
+    }
+
+    /// Boxed, because it is rare and would be a part of the future of every call.
+    fn record_unread<'a>(&'a self, call: &'a Call, path: &str, code: ErrorCode) -> BoxFuture<'a, bool> {
+        let noted = Noted::unread(call, without_values(path));
+        Box::pin(async move { self.write_record(call, &noted, Some(&DfsError::new(code, ""))).await })
     }
 
     /// Whether the credential has expired or was revoked. Such a caller is a stranger, whose refusals are only counted.
@@ -306,7 +316,7 @@ impl Session {
     /// The upload with which this call goes on.
     pub(crate) fn note_upload(&self, upload: &UploadView) {
         let bucket = upload.bucket.as_ref().map_or("", |bucket| &bucket.name);
-        self.noted.is_about(|| format!("/{bucket}/{}", upload.key));
+        self.noted.is_about(|| path_in(bucket, &upload.key));
         let _ = self.noted.new_file.set(upload.file_id.clone());
     }
 
@@ -383,6 +393,18 @@ fn error_in(response: &Response) -> Option<DfsError> {
 mod tests {
     use super::*;
     use dfs_types::{CredentialId, PrincipalId};
+
+    #[test]
+    fn a_request_id_is_kept_as_text_unless_its_bytes_spell_it() {
+        let who = Who::Principal(PrincipalId([1; 16]), CredentialId([1; 16]));
+        let (lower, upper) = ("ab".repeat(16), "AB".repeat(16));
+        for (text, bytes, kept) in [(&lower[..], 16, ""), (&upper[..], 16, &upper[..]), ("r-7", 0, "r-7")] {
+            let call =
+                Call { request_id: RequestIdText::parse(text).unwrap(), ..Call::new(who.clone(), None) };
+            let record = Noted::of(&call, "Stat", About::default()).record(&call, None, 5);
+            assert_eq!((record.request_id.len(), &record.asked.unwrap().request_id[..]), (bytes, kept));
+        }
+    }
 
     #[test]
     fn a_request_that_was_not_read_is_named_by_its_path() {

@@ -23,8 +23,10 @@ impl RequestMemory {
 
     /// The budget of this request. An administrator's restricted keys, tickets and share links are in other hands, and count
     /// as users.
-    pub fn budget(&self, operations: &Operations, extensions: &http::Extensions) -> &BodyLimits {
-        let administers = |call: &Call| auth::require_here(operations, call, Operation::SetPrincipal).is_ok();
-        if extensions.get::<Call>().is_some_and(administers) { &self.admins } else { &self.users }
+    pub fn budget(&self, operations: &Operations, call: &Call) -> &BodyLimits {
+        // No ticket is good for that operation, so the calls of gateways need no look-up.
+        let administers =
+            call.scope.is_none() && auth::require_here(operations, call, Operation::SetPrincipal).is_ok();
+        if administers { &self.admins } else { &self.users }
     }
 }

@@ -72,7 +72,7 @@ impl Watch for WatchService {
         request: Request<v1::AwaitChangeRequest>,
     ) -> Result<Response<v1::AwaitChangeResponse>, Status> {
         let call = Call::of(request.extensions()).map_err(|error| to_status(&error))?;
-        let response = self.0.await_change(Some(call), request.into_inner()).await;
+        let response = self.0.await_change(Some(Call::clone(&call)), request.into_inner()).await;
         response.map(Response::new).map_err(|error| to_status(&error))
     }
 }
