@@ -16,7 +16,7 @@ export function Cluster({ query }) {
   if (!status && !trouble) return [pageHeader("Cluster", ""), skeleton()];
   const obstacles = status?.health?.repair.filter(({ remedy }) => remedy) ?? [];
   return html`
-    ${pageHeader("Cluster", status && `Led by ${status.leader} · feature level ${status.featureLevel}`)}
+    ${pageHeader("Cluster", status && `Led by ${status.leader}`)}
     ${status ? healthCard(status.health) : troubleNotice(reading)}
     ${tiles(status, balance, obstacles)}
     ${endedCard(status?.health)}

@@ -9,7 +9,7 @@ import { covers, forgetLinks, recentLinks } from "../../sharing/exposure.js";
 /** @typedef {{links: {path: string, user: string}[], grants: {path: string, name: string}[], more?: number}} Ended */
 
 const NOTES = {
-  move: "Links and people's access follow a folder. They end for good if it is merged or leaves its bucket, and so do links from before version 0.11.",
+  move: "Links and people's access follow a folder. They end for good if it is merged or leaves its bucket, and so do links from before version 1.0.",
   delete:
     "If a folder is shared, its links and its subfolders' links stop working for good, and people may lose access.",
 };

@@ -18,7 +18,7 @@ pub(super) async fn assume(gateway: &Gateway, head: Parts, body: Bytes) -> Respo
         Err(response) => return *response,
     };
     let Some(credentials) = answer.credentials else {
-        let why = "AssumeRole needs metadata servers of release 0.11 or later";
+        let why = "AssumeRole needs metadata servers of release 1.0 or later";
         return error_document(StatusCode::BAD_REQUEST, "InvalidAction", why);
     };
     let mut xml = Writer::new();
