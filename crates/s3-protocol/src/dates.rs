@@ -1,30 +1,71 @@
 //! Times as HTTP and S3 write them. Numbers are milliseconds since 1970, and earlier times are not read.
 
-use chrono::{DateTime, NaiveDateTime, Utc};
+use std::ops::Range;
 
-/// RFC 9110, as in the header `last-modified`.
-const HTTP: &str = "%a, %d %b %Y %H:%M:%S GMT";
-/// ISO 8601 without separators, as in `x-amz-date`.
-const BASIC: &str = "%Y%m%dT%H%M%SZ";
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveDateTime, Timelike as _};
+
+const WEEKDAYS: [&str; 7] = ["Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun"];
+const MONTHS: [&str; 12] =
+    ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
 /// The end of the year 9999. None of these formats has room for a later time.
 const LATEST_MS: u64 = 253_402_300_799_999;
 
-fn at(unix_ms: u64) -> DateTime<Utc> {
-    DateTime::from_timestamp_millis(unix_ms.min(LATEST_MS).cast_signed()).unwrap_or_default()
+fn at(unix_ms: u64) -> NaiveDateTime {
+    DateTime::from_timestamp_millis(unix_ms.min(LATEST_MS).cast_signed()).unwrap_or_default().naive_utc()
+}
+
+/// Appends `template` with numbers at these places. chrono would parse a format for each time, and a list has a thousand.
+fn fill<const N: usize>(text: &mut String, mut template: [u8; N], numbers: &[(Range<usize>, u32)]) {
+    for (place, number) in numbers {
+        let mut rest = *number;
+        for digit in template[place.clone()].iter_mut().rev() {
+            *digit = b'0' + (rest % 10) as u8;
+            rest /= 10;
+        }
+    }
+    text.push_str(std::str::from_utf8(&template).expect("invariant: templates and digits are ASCII"));
 }
 
 fn read(text: &str, format: &str) -> Option<u64> {
     u64::try_from(NaiveDateTime::parse_from_str(text, format).ok()?.and_utc().timestamp_millis()).ok()
 }
 
-/// `Fri, 02 Jan 2026 03:04:05 GMT`
+/// `Fri, 02 Jan 2026 03:04:05 GMT`, as in RFC 9110 and the header `last-modified`.
 pub fn http(unix_ms: u64) -> String {
-    at(unix_ms).format(HTTP).to_string()
+    let (time, mut template) = (at(unix_ms), *b"Www, DD Mmm YYYY hh:mm:ss GMT");
+    template[..3].copy_from_slice(WEEKDAYS[time.weekday().num_days_from_monday() as usize].as_bytes());
+    template[8..11].copy_from_slice(MONTHS[time.month0() as usize].as_bytes());
+    let numbers = [
+        (5..7, time.day()),
+        (12..16, time.year().cast_unsigned()),
+        (17..19, time.hour()),
+        (20..22, time.minute()),
+        (23..25, time.second()),
+    ];
+    let mut text = String::new();
+    fill(&mut text, template, &numbers);
+    text
 }
 
 /// `2026-01-02T03:04:05.000Z`, as in RFC 3339 and the documents of S3.
 pub fn iso(unix_ms: u64) -> String {
-    at(unix_ms).format("%Y-%m-%dT%H:%M:%S%.3fZ").to_string()
+    let mut text = String::new();
+    push_iso(&mut text, unix_ms);
+    text
+}
+
+fn push_iso(text: &mut String, unix_ms: u64) {
+    let time = at(unix_ms);
+    let numbers = [
+        (0..4, time.year().cast_unsigned()),
+        (5..7, time.month()),
+        (8..10, time.day()),
+        (11..13, time.hour()),
+        (14..16, time.minute()),
+        (17..19, time.second()),
+        (20..23, time.nanosecond() / 1_000_000),
+    ];
+    fill(text, *b"YYYY-MM-DDThh:mm:ss.fffZ", &numbers);
 }
 
 /// The same in whole seconds, as [`http`] has them. Tools compare the time in a list with that in a header.
@@ -34,19 +75,45 @@ pub fn last_modified(unix_ms: u64) -> String {
 
 /// The time of a version in a list. An imported one keeps the precision with which its source listed it.
 pub fn listed(info: &dfs_proto::v1::FileInfo) -> String {
-    info.origin.as_ref().map_or_else(|| last_modified(info.updated_unix_ms), |origin| iso(origin.unix_ms))
+    let mut text = String::new();
+    push_listed(&mut text, info);
+    text
 }
 
-/// `20260102T030405Z`
+/// Appends what [`listed`] gives.
+pub fn push_listed(text: &mut String, info: &dfs_proto::v1::FileInfo) {
+    push_iso(text, info.origin.as_ref().map_or(info.updated_unix_ms / 1000 * 1000, |origin| origin.unix_ms));
+}
+
+/// `20260102T030405Z`: ISO 8601 without separators, as in `x-amz-date`.
 pub fn basic(unix_ms: u64) -> String {
-    at(unix_ms).format(BASIC).to_string()
+    let time = at(unix_ms);
+    let numbers = [
+        (0..4, time.year().cast_unsigned()),
+        (4..6, time.month()),
+        (6..8, time.day()),
+        (9..11, time.hour()),
+        (11..13, time.minute()),
+        (13..15, time.second()),
+    ];
+    let mut text = String::new();
+    fill(&mut text, *b"YYYYMMDDThhmmssZ", &numbers);
+    text
 }
 
-/// What [`basic`] writes.
+/// What [`basic`] writes. A leap second is the first second of the next minute.
 pub fn read_basic(text: &str) -> Option<u64> {
-    // chrono would also take signs, spaces and fewer digits.
-    let is_whole = text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_alphanumeric());
-    read(text, BASIC).filter(|_| is_whole)
+    let text: &[u8; 16] = text.as_bytes().try_into().ok()?;
+    if (text[8], text[15]) != (b'T', b'Z') {
+        return None;
+    }
+    let number = |place: Range<usize>| {
+        text[place].iter().try_fold(0, |sum: u32, digit| Some(sum * 10 + char::from(*digit).to_digit(10)?))
+    };
+    let day = NaiveDate::from_ymd_opt(number(0..4)?.cast_signed(), number(4..6)?, number(6..8)?)?;
+    let minute = day.and_hms_opt(number(9..11)?, number(11..13)?, 0)?;
+    let second = number(13..15).filter(|second| *second <= 60)?;
+    u64::try_from((minute.and_utc().timestamp() + i64::from(second)) * 1000).ok()
 }
 
 /// When a request was signed with SigV2: as [`http`] or [`basic`] writes it. Some clients invent the weekday.
@@ -132,6 +199,10 @@ mod tests {
             "19691231T235959Z",
             "2026010T0304050Z",
             "+0260102T030405Z",
+            "20260102T240000Z",
+            "20260102T036005Z",
+            "20260102T030461Z",
+            "20260102t030405z",
         ] {
             assert_eq!(read_basic(bad), None, "{bad}");
         }
@@ -144,6 +215,17 @@ mod tests {
             "07 Jul 2026 21:53:04 CET",
         ] {
             assert_eq!(read_signed(bad), None, "{bad}");
+        }
+    }
+
+    #[test]
+    fn times_are_written_as_chrono_writes_them() {
+        for unix_ms in (0..LATEST_MS).step_by(99_999_999_977).chain([LATEST_MS]) {
+            let by_chrono = |format| at(unix_ms).format(format).to_string();
+            assert_eq!(http(unix_ms), by_chrono("%a, %d %b %Y %H:%M:%S GMT"));
+            assert_eq!(iso(unix_ms), by_chrono("%Y-%m-%dT%H:%M:%S%.3fZ"));
+            assert_eq!(basic(unix_ms), by_chrono("%Y%m%dT%H%M%SZ"));
+            assert_eq!(read_basic(&basic(unix_ms)), Some(unix_ms / 1000 * 1000));
         }
     }
 

@@ -1,13 +1,28 @@
 //! ETags: each names the content of a version. Caches and S3 clients compare them.
 
+use std::fmt::Write as _;
+
 use dfs_proto::v1::{EntityTag, FileInfo};
-use dfs_types::ids::{from_hex, hex};
+use dfs_types::ids::from_hex;
+
+use crate::hex;
 
 /// As in headers and lists, with its quotes.
 pub fn quoted(tag: &EntityTag) -> String {
-    match tag.parts {
-        0 => format!("\"{}\"", hex(&tag.digest)),
-        parts => format!("\"{}-{parts}\"", hex(&tag.digest)),
+    // The exact length, so that a header takes the text as it is.
+    let suffix = tag.parts.checked_ilog10().map_or(0, |log| log as usize + 2);
+    let mut text = String::with_capacity(2 * tag.digest.len() + suffix + 2);
+    text.push('"');
+    push_unquoted(&mut text, tag);
+    text.push('"');
+    text
+}
+
+/// Appends what stands between the quotes: hex digits, and perhaps a dash and the number of parts.
+pub fn push_unquoted(text: &mut String, tag: &EntityTag) {
+    text.extend(hex::digits(&tag.digest).map(char::from));
+    if tag.parts != 0 {
+        write!(text, "-{}", tag.parts).expect("invariant: a String takes all text");
     }
 }
 
@@ -19,7 +34,8 @@ pub fn of(info: &FileInfo) -> EntityTag {
 
 /// That of a version without one of its own.
 pub fn derived(file_id: &[u8], version: u64) -> EntityTag {
-    let mut digest = version.to_be_bytes().to_vec();
+    let mut digest = Vec::with_capacity(16);
+    digest.extend(version.to_be_bytes());
     digest.extend(file_id.iter().rev().take(8));
     EntityTag { digest: digest.into(), parts: 1 }
 }

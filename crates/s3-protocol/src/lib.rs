@@ -16,6 +16,7 @@ pub mod dates;
 pub mod encoded_words;
 pub mod etag;
 pub mod event_record;
+mod hex;
 pub mod iam;
 pub mod lifecycle_rules;
 pub mod notification;

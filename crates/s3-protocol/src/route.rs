@@ -97,9 +97,10 @@ fn is_signers(name: &str) -> bool {
 
 /// The header for which this name of a query stands. Who signs a URL can put headers into it.
 pub fn query_header(name: &str) -> Option<HeaderName> {
-    let name = name.to_ascii_lowercase();
-    let is_header = name.starts_with("x-amz-") || OF_CONTENT.contains(&name.as_str());
-    HeaderName::try_from(name).ok().filter(|_| is_header)
+    let is_of_s3 = name.get(..6).is_some_and(|start| start.eq_ignore_ascii_case("x-amz-"));
+    let is_header = is_of_s3 || OF_CONTENT.iter().any(|header| header.eq_ignore_ascii_case(name));
+    // This makes it lower case.
+    is_header.then(|| HeaderName::try_from(name).ok()).flatten()
 }
 
 #[cfg(test)]

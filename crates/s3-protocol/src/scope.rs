@@ -45,10 +45,10 @@ pub fn scope(request: &S3Request) -> Option<v1::Scope> {
         let holds = operation == Operation::PutObjectLegalHold;
         first.lifts_locks =
             holds || request.header(BYPASS).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let mut names =
-            request.headers.iter().chain(&request.query).map(|(name, _)| name.to_ascii_lowercase());
-        first.begins_locks =
-            holds || operation == Operation::PutObjectRetention || names.any(|name| name.contains(LOCK));
+        let mut names = request.headers.iter().chain(&request.query).map(|(name, _)| name.as_bytes());
+        let is_of_lock =
+            |name: &[u8]| name.windows(LOCK.len()).any(|part| part.eq_ignore_ascii_case(LOCK.as_bytes()));
+        first.begins_locks = holds || operation == Operation::PutObjectRetention || names.any(is_of_lock);
     }
     let mut places = vec![first];
     if let Some(source) = request.copy_source() {

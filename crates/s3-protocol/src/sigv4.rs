@@ -93,9 +93,16 @@ fn signature_for(service: &str, shown: &v1::SignatureV4, secret: &str) -> Option
 }
 
 fn signature_by(key: &hmac::Key, shown: &v1::SignatureV4) -> hmac::Tag {
-    let request = hex(digest::digest(&digest::SHA256, &shown.request).as_ref());
-    let text = format!("AWS4-HMAC-SHA256\n{}\n{}\n{request}", shown.time, shown.scope);
-    hmac::sign(key, text.as_bytes())
+    let (hash, mut request) = (digest::digest(&digest::SHA256, &shown.request), [0; 64]);
+    for (place, digit) in request.iter_mut().zip(crate::hex::digits(hash.as_ref())) {
+        *place = digit;
+    }
+    let mut signature = hmac::Context::with_key(key);
+    for part in ["AWS4-HMAC-SHA256\n", shown.time.as_str(), "\n", shown.scope.as_str(), "\n"] {
+        signature.update(part.as_bytes());
+    }
+    signature.update(&request);
+    signature.sign()
 }
 
 /// A client signs the path as it sends it, or in its canonical encoding. Browsers and proxies change the encoding on the way.
@@ -138,9 +145,13 @@ pub fn are_signed(request: &v1::CheckPiecesRequest, secret: &str) -> bool {
 
 /// The four steps from a secret to a signing key: DATE/REGION/SERVICE/aws4_request, with the day of `time`.
 fn steps<'s>(service: &str, scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
-    let steps: [&str; 4] = scope.split('/').collect::<Vec<_>>().try_into().ok()?;
+    let mut parts = scope.split('/');
+    let steps = [parts.next()?, parts.next()?, parts.next()?, parts.next()?];
     let [date, region, named, end] = steps;
-    let fits = time.get(..8) == Some(date) && !region.is_empty() && (named, end) == (service, "aws4_request");
+    let fits = parts.next().is_none()
+        && time.get(..8) == Some(date)
+        && !region.is_empty()
+        && (named, end) == (service, "aws4_request");
     fits.then_some(steps)
 }
 
@@ -300,9 +311,13 @@ mod tests {
         }
         let long = format!("GET\n/photos/{}\n\n\n\nUNSIGNED-PAYLOAD", "a".repeat(MAX_SIGNED_BYTES));
         assert_eq!(read(&long, ""), None);
-        for scope in
-            ["", "20130524/us-east-1/s3", "20130525/us-east-1/s3/aws4_request", "20130524//s3/aws4_request"]
-        {
+        for scope in [
+            "",
+            "20130524/us-east-1/s3",
+            "20130525/us-east-1/s3/aws4_request",
+            "20130524//s3/aws4_request",
+            "20130524/us-east-1/s3/aws4_request/",
+        ] {
             let other = v1::SignatureV4 { scope: scope.into(), ..shown(good, EMPTY) };
             assert!(super::read(&other, "").is_none() && signature(&other, SECRET).is_none(), "{scope}");
         }

@@ -62,23 +62,27 @@ pub fn part_sizes(sizes: &[u64]) -> String {
 
 /// Puts the content type and the headers that were kept into an answer.
 pub fn show(info: &FileInfo, headers: &mut HeaderMap) {
-    let mut put = |name: &'static str, value: &str| {
-        if let Ok(value) = HeaderValue::from_str(value) {
-            headers.insert(name, value);
-        }
-    };
-    let content_type = info.content_type.as_str();
-    put(CONTENT_TYPE, if content_type.is_empty() { UNKNOWN_TYPE } else { content_type });
+    if info.content_type.is_empty() {
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static(UNKNOWN_TYPE));
+    } else if let Ok(value) = HeaderValue::from_str(&info.content_type) {
+        headers.insert(CONTENT_TYPE, value);
+    }
     for name in KEPT {
-        if let Some(value) = info.user_metadata.get(&format!(":{name}")) {
-            put(name, value);
+        if let Some(Ok(value)) = kept(info, name).map(HeaderValue::from_str) {
+            headers.insert(*name, value);
         }
     }
 }
 
+/// Most files have no metadata or little, so a scan costs less than writing the name with its colon.
+fn kept<'i>(info: &'i FileInfo, header: &str) -> Option<&'i str> {
+    let found = info.user_metadata.iter().find(|(name, _)| name.strip_prefix(':') == Some(header));
+    found.map(|(_, value)| value.as_str())
+}
+
 /// The value of [`REDIRECT`]. Only S3 checks it when it is written.
 pub fn redirect(info: &FileInfo) -> Option<&str> {
-    info.user_metadata.get(&format!(":{REDIRECT}")).map(String::as_str)
+    kept(info, REDIRECT)
 }
 
 /// The content type and all that was kept, by the names of their headers.

@@ -4,6 +4,8 @@
 mod v2;
 mod v4;
 
+use std::borrow::Cow;
+
 use dfs_proto::v1::admit_request::Shown;
 use dfs_types::ids::from_hex;
 use dfs_types::percent;
@@ -69,12 +71,12 @@ pub fn shown(head: &Parts, host_bucket: &str) -> Result<(Shown, BodySignature), 
     let query = query.ok_or_else(|| invalid("the query cannot be decoded"))?;
     let in_query = |name: &str| query.iter().any(|(known, _)| known == name);
     let (url_v4, url_v2) = (in_query("X-Amz-Signature"), in_query("Signature"));
-    let headers: Vec<_> = head.headers.get_all(AUTHORIZATION).iter().collect();
-    match (headers.as_slice(), url_v4, url_v2) {
-        ([], true, false) => v4::in_url(head, &query),
-        ([], false, true) => v2::in_url(head, &query, host_bucket),
-        ([], false, false) => v4::unsigned(head, &query),
-        ([header], false, false) => {
+    let mut headers = head.headers.get_all(AUTHORIZATION).iter();
+    match (headers.next(), headers.next(), url_v4, url_v2) {
+        (None, _, true, false) => v4::in_url(head, &query),
+        (None, _, false, true) => v2::in_url(head, &query, host_bucket),
+        (None, _, false, false) => v4::unsigned(head, &query),
+        (Some(header), None, false, false) => {
             let text = header.to_str().unwrap_or_default();
             match text.split_once(' ') {
                 Some(("AWS4-HMAC-SHA256", fields)) => v4::in_header(fields, head, &query),
@@ -105,14 +107,23 @@ fn malformed() -> SignatureError {
 
 /// A header as text. Headers are bytes, and some clients mean those of ISO 8859-1.
 pub fn text(value: &http::HeaderValue) -> String {
-    let bytes = value.as_bytes();
-    let text = std::str::from_utf8(bytes).map(str::to_owned);
-    text.unwrap_or_else(|_| bytes.iter().map(|byte| char::from(*byte)).collect())
+    borrowed_text(value).into_owned()
 }
 
-/// All values of a header, as both versions sign them: without the spaces around them, and joined by commas.
-fn values(headers: &HeaderMap, name: &str, fold: impl Fn(&str) -> String) -> String {
-    headers.get_all(name).iter().map(|value| fold(&text(value))).collect::<Vec<_>>().join(",")
+fn borrowed_text(value: &http::HeaderValue) -> Cow<'_, str> {
+    let bytes = value.as_bytes();
+    let text = std::str::from_utf8(bytes).map(Cow::Borrowed);
+    text.unwrap_or_else(|_| Cow::Owned(bytes.iter().map(|byte| char::from(*byte)).collect()))
+}
+
+/// Appends all values of a header, joined by commas as both versions sign them. `push` appends one, without the spaces around it.
+fn push_values(text: &mut String, headers: &HeaderMap, name: &str, push: impl Fn(&mut String, &str)) {
+    for (place, value) in headers.get_all(name).iter().enumerate() {
+        if place > 0 {
+            text.push(',');
+        }
+        push(text, &borrowed_text(value));
+    }
 }
 
 #[cfg(test)]

@@ -9,7 +9,7 @@ use http::HeaderName;
 use http::request::Parts;
 
 use super::v4::BODY_HASH;
-use super::{BodySignature, SignatureError, denied, malformed, values};
+use super::{BodySignature, SignatureError, denied, malformed, push_values};
 use crate::dates::read_signed;
 
 /// What is signed of a query, besides what changes the headers of an answer (`response-*`).
@@ -130,9 +130,12 @@ fn signed_text(
     }
     // A URL has headers of S3 in its query.
     let in_query = |name: &str| query.iter().find(|(known, _)| known == name).map(|(_, value)| value.clone());
-    let trim = |value: &str| value.trim_ascii().to_owned();
     let header = |name: &str| match head.headers.contains_key(name) {
-        true => values(&head.headers, name, trim),
+        true => {
+            let mut values = String::new();
+            push_values(&mut values, &head.headers, name, |text, value| text.push_str(value.trim_ascii()));
+            values
+        }
         false => in_query(name).unwrap_or_default(),
     };
     let of_s3 = |name: &&str| name.starts_with("x-amz-");

@@ -1,5 +1,6 @@
 //! AWS Signature Version 4. The client has signed the canonical request, which is made again here from what came.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use dfs_proto::v1::admit_request::Shown;
@@ -9,16 +10,18 @@ use dfs_types::percent;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName};
 
-use super::{BodySignature, Chain, SignatureError, denied, invalid, malformed, values};
+use super::{BodySignature, Chain, SignatureError, denied, invalid, malformed, push_values};
 use crate::dates;
 
 pub(super) const BODY_HASH: &str = "x-amz-content-sha256";
+/// Enough for the canonical request of most reads and writes, beside its path and query.
+const USUAL_BYTES: usize = 512;
 
 /// The parts of a signature, wherever they stand.
 struct Given<'g> {
     /// ACCESS_KEY/DATE/REGION/s3/aws4_request
     credential: &'g str,
-    time: String,
+    time: Cow<'g, str>,
     /// Names of the signed headers, with semicolons between them.
     headers: &'g str,
     signature: &'g str,
@@ -56,7 +59,7 @@ pub fn in_url(head: &Parts, query: &[(String, String)]) -> Result<(Shown, BodySi
     let in_header = head.headers.get(BODY_HASH).and_then(|value| value.to_str().ok());
     let given = Given {
         credential: field("X-Amz-Credential")?,
-        time: field("X-Amz-Date")?.to_owned(),
+        time: field("X-Amz-Date")?.into(),
         headers: field("X-Amz-SignedHeaders")?,
         signature: field("X-Amz-Signature")?,
         body: find("X-Amz-Content-Sha256").or(in_header).unwrap_or("UNSIGNED-PAYLOAD"),
@@ -70,13 +73,8 @@ pub fn unsigned(head: &Parts, query: &[(String, String)]) -> Result<(Shown, Body
     let counts = |name: &&str| *name == "host" || name.starts_with("if-") || name.starts_with("x-amz-");
     let names: BTreeSet<&str> = head.headers.keys().map(HeaderName::as_str).filter(counts).collect();
     let headers = names.into_iter().collect::<Vec<_>>().join(";");
-    let given = Given {
-        credential: "",
-        time: String::new(),
-        headers: &headers,
-        signature: "",
-        body: "UNSIGNED-PAYLOAD",
-    };
+    let given =
+        Given { credential: "", time: "".into(), headers: &headers, signature: "", body: "UNSIGNED-PAYLOAD" };
     let request = canonical_request(&given, head, query).into();
     let body = match head.headers.get(BODY_HASH).map(|value| value.to_str().unwrap_or_default()) {
         Some(text) => BodySignature::read(text, None)?,
@@ -96,28 +94,27 @@ fn read(
     all_are_signed(&head.headers, given.headers)?;
     let (access_key, scope) = given.credential.split_once('/').ok_or_else(malformed)?;
     let signature: [u8; 32] = from_hex(given.signature).ok_or_else(malformed)?;
-    let (access_key, scope) = (access_key.to_owned(), scope.to_owned());
-    let chain = Chain {
-        access_key: access_key.clone(),
-        time: given.time.clone(),
-        scope: scope.clone(),
-        last: signature,
-    };
     let shown = SignatureV4 {
-        access_key,
-        time: given.time.clone(),
-        scope,
+        access_key: access_key.to_owned(),
+        time: given.time.as_ref().to_owned(),
+        scope: scope.to_owned(),
         request: canonical_request(given, head, query).into(),
         signature: signature.to_vec().into(),
     };
-    Ok((Shown::V4(shown), BodySignature::read(given.body, Some(chain))?))
+    let chain = given.body.starts_with("STREAMING-AWS4-").then(|| Chain {
+        access_key: shown.access_key.clone(),
+        time: shown.time.clone(),
+        scope: shown.scope.clone(),
+        last: signature,
+    });
+    Ok((Shown::V4(shown), BodySignature::read(given.body, chain)?))
 }
 
 /// When the request was signed, as `20260102T030405Z`.
-fn time(headers: &HeaderMap) -> Result<String, SignatureError> {
+fn time(headers: &HeaderMap) -> Result<Cow<'_, str>, SignatureError> {
     let date = headers.get("x-amz-date").or_else(|| headers.get("date")).and_then(|date| date.to_str().ok());
     let date = date.ok_or_else(|| denied("the request does not say when it was signed"))?;
-    Ok(dates::read_http(date).map_or_else(|| date.to_owned(), dates::basic))
+    Ok(dates::read_http(date).map_or(Cow::Borrowed(date), |unix_ms| Cow::Owned(dates::basic(unix_ms))))
 }
 
 /// Refuses headers of S3 that somebody could have added to a signed request. What is signed in another place may stay.
@@ -125,7 +122,9 @@ fn time(headers: &HeaderMap) -> Result<String, SignatureError> {
 /// Each name must stand once and in its order, as clients write them. Otherwise a short request could name a long header
 /// thousands of times, and the text that was signed would take all memory.
 fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), SignatureError> {
-    let is_name = |name: &str| HeaderName::from_lowercase(name.as_bytes()).is_ok();
+    // A token of RFC 9110, in lower case.
+    let is_token = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9') || b"-!#$%&'*+.^_`|~".contains(&byte);
+    let is_name = |name: &str| !name.is_empty() && name.bytes().all(is_token);
     if !signed.split(';').all(is_name) || !signed.split(';').is_sorted_by(|name, next| name < next) {
         return Err(malformed());
     }
@@ -141,16 +140,21 @@ fn all_are_signed(headers: &HeaderMap, signed: &str) -> Result<(), SignatureErro
     added.map_or(Ok(()), |name| Err(denied(format!("the header {name} is not signed"))))
 }
 
-/// The value of a header as it is signed, with single spaces between its words.
+/// Appends the value of a header as it is signed, with single spaces between its words.
 ///
 /// Most libraries take the spaces of Unicode for spaces too, and names of files have them. In other headers such a space must
 /// change the text, because it makes the header unreadable, and so takes its effect away.
-fn fold(name: &str, value: &str) -> String {
-    let words: Vec<_> = match name == "content-disposition" || name.starts_with("x-amz-meta-") {
-        true => value.split_whitespace().collect(),
-        false => value.split_ascii_whitespace().collect(),
-    };
-    words.join(" ")
+fn push_folded(text: &mut String, name: &str, value: &str) {
+    match name == "content-disposition" || name.starts_with("x-amz-meta-") {
+        true => push_words(text, value.split_whitespace()),
+        false => push_words(text, value.split_ascii_whitespace()),
+    }
+}
+
+fn push_words<'w>(text: &mut String, words: impl Iterator<Item = &'w str>) {
+    for (place, word) in words.enumerate() {
+        text.extend([if place > 0 { " " } else { "" }, word]);
+    }
 }
 
 /// Method, path, query, headers and hash of the body. The path stays as it came. The metadata service tries its canonical
@@ -161,11 +165,20 @@ fn canonical_request(given: &Given<'_>, head: &Parts, query: &[(String, String)]
         query.map(|(name, value)| (percent::encode(name, true), percent::encode(value, true))).collect();
     // MinIO's clients sign the `events` of the listen API in the order in which they send them. They are a set, so it is harmless.
     query.sort_by(|one, other| if one.0 == "events" { one.0.cmp(&other.0) } else { one.cmp(other) });
-    let query: Vec<_> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    let header = |name: &str| format!("{name}:{}\n", values(&head.headers, name, |value| fold(name, value)));
-    let headers: String = given.headers.split(';').map(header).collect();
-    let (method, path, query) = (&head.method, head.uri.path(), query.join("&"));
-    format!("{method}\n{path}\n{query}\n{headers}\n{}\n{}", given.headers, given.body)
+    let target = head.uri.path_and_query().map_or(0, |target| target.as_str().len());
+    let mut text = String::with_capacity(USUAL_BYTES + target);
+    text.extend([head.method.as_str(), "\n", head.uri.path(), "\n"]);
+    for (place, (name, value)) in query.iter().enumerate() {
+        text.extend([if place > 0 { "&" } else { "" }, name.as_str(), "=", value.as_str()]);
+    }
+    text.push('\n');
+    for name in given.headers.split(';') {
+        text.extend([name, ":"]);
+        push_values(&mut text, &head.headers, name, |text, value| push_folded(text, name, value));
+        text.push('\n');
+    }
+    text.extend(["\n", given.headers, "\n", given.body]);
+    text
 }
 
 #[cfg(test)]
@@ -251,7 +264,14 @@ mod tests {
             shown(&head("/photos/a", &headers))
         };
         assert!(with("host;x-amz-date").is_ok());
-        for names in ["host;host", "x-amz-date;host", "host;x-amz-date;x-amz-date", "host;x-amz-date;"] {
+        for names in [
+            "host;host",
+            "x-amz-date;host",
+            "host;x-amz-date;x-amz-date",
+            "host;x-amz-date;",
+            "Host",
+            "a:b;host",
+        ] {
             assert!(matches!(with(names), Err(SignatureError::Malformed(_))), "{names}");
         }
     }
