@@ -8,7 +8,7 @@
 //! Messages with very many fields are refused before they are decoded.
 //!
 //! What surrounds a call is the same for all methods, and it is a lot of code. So the metadata service and the client hand
-//! over messages that are encoded already ([`EncodedCodec`]), and that code is compiled once.
+//! over messages that are encoded already ([`unary`](crate::unary)), and that code is compiled once.
 
 use std::any::TypeId;
 use std::marker::PhantomData;

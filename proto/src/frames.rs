@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status};
 pub(crate) const PREFIX_BYTES: usize = 5;
 /// How the field `data` of a `PutRequest` or a `GetResponse` begins. Its length follows.
 pub(crate) const DATA: u8 = (2 << 3) | 2;
-const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
+pub(crate) const GRPC: HeaderValue = HeaderValue::from_static("application/grpc");
 const STATUS: HeaderName = HeaderName::from_static("grpc-status");
 const OK: HeaderValue = HeaderValue::from_static("0");
 
@@ -51,7 +51,7 @@ impl Encoded {
 }
 
 /// The prefix of a message of `length` bytes, with capacity for `more`.
-fn prefix(length: usize, more: usize) -> BytesMut {
+pub(crate) fn prefix(length: usize, more: usize) -> BytesMut {
     let mut head = BytesMut::with_capacity(PREFIX_BYTES + more);
     head.put_u8(0);
     head.put_u32(length as u32);
@@ -71,6 +71,12 @@ pub(crate) fn response(
         http::Response::new(Body::new(Frames { messages, data: None, with_status: true, ended: false }));
     response.headers_mut().insert(CONTENT_TYPE, GRPC);
     response
+}
+
+pub(crate) fn ok_trailers() -> HeaderMap {
+    let mut trailers = HeaderMap::with_capacity(1);
+    trailers.insert(STATUS, OK);
+    trailers
 }
 
 /// Whether these trailers end a call that went well. Making a `Status` of them would copy them.
@@ -108,6 +114,18 @@ pub(crate) async fn call(
     path: &'static str,
     request: Request<Body>,
 ) -> Result<Body, Status> {
+    let answer = node.exchange(http_request(path, request)).await?;
+    match Status::from_header_map(answer.headers()) {
+        Some(refused) if refused.code() != Code::Ok => Err(refused),
+        // The node did not get as far as a status of gRPC, for example because its handler panicked.
+        _ if answer.status() != http::StatusCode::OK => {
+            Err(Status::internal(format!("the node answered with HTTP status {}", answer.status())))
+        }
+        _ => Ok(answer.into_body()),
+    }
+}
+
+pub(crate) fn http_request(path: &'static str, request: Request<Body>) -> http::Request<Body> {
     let (metadata, extensions, body) = request.into_parts();
     let mut call = http::Request::new(body);
     *call.method_mut() = Method::POST;
@@ -117,16 +135,7 @@ pub(crate) async fn call(
     call.headers_mut().insert(TE, HeaderValue::from_static("trailers"));
     call.headers_mut().insert(CONTENT_TYPE, GRPC);
     *call.extensions_mut() = extensions;
-
-    let answer = node.exchange(call).await?;
-    match Status::from_header_map(answer.headers()) {
-        Some(refused) if refused.code() != Code::Ok => Err(refused),
-        // The node did not get as far as a status of gRPC, for example because its handler panicked.
-        _ if answer.status() != http::StatusCode::OK => {
-            Err(Status::internal(format!("the node answered with HTTP status {}", answer.status())))
-        }
-        _ => Ok(answer.into_body()),
-    }
+    call
 }
 
 struct Frames<S> {
@@ -164,8 +173,7 @@ impl<S: Stream<Item = Result<Encoded, Status>> + Unpin> http_body::Body for Fram
         if !self.with_status {
             return Poll::Ready(None);
         }
-        let mut trailers = HeaderMap::with_capacity(1);
-        trailers.insert(STATUS, OK);
+        let mut trailers = ok_trailers();
         let written = failure.map_or(Ok(()), |status| status.add_header(&mut trailers));
         Poll::Ready(Some(written.map(|()| Frame::trailers(trailers))))
     }

@@ -45,6 +45,8 @@ pub mod status;
 pub mod take;
 pub mod traffic;
 pub mod transfers;
+#[cfg(feature = "grpc")]
+pub mod unary;
 
 use prost::Message;
 
