@@ -26,10 +26,11 @@ use server_kit::write_stalls::WriteStalls;
 use super::damage::{Damage, is_damage};
 use super::deleted_content::DeletedContent;
 use super::fronts::{Fronts, Moment};
+use super::hot_rows::HotRows;
 use super::new_ids::{Gap, NewIds};
+use super::node_writes::NodeWrites;
 use super::options::{StoreOptions, blob_file_bytes, state_families, state_options};
 use super::parallel;
-use super::rare_writes::{NodeWrites, RareWrites};
 use super::rewrite::rewrite_tables;
 
 /// The crate has no name for this property.
@@ -45,7 +46,7 @@ const MOST_SKIPPED_ROWS: u64 = 1000;
 pub struct StateDb {
     db: DB,
     fronts: Fronts,
-    rare_writes: RareWrites,
+    hot_rows: HotRows,
     node_writes: NodeWrites,
     chunk_journal: ChunkJournal,
     /// None: a measurement does without.
@@ -114,7 +115,7 @@ impl StateDb {
         Self {
             db,
             fronts: Fronts::default(),
-            rare_writes: RareWrites::default(),
+            hot_rows: HotRows::default(),
             node_writes: NodeWrites::default(),
             chunk_journal: ChunkJournal::default(),
             new_ids: Some(NewIds::default()),
@@ -235,7 +236,7 @@ impl StateDb {
         }
         self.chunk_journal.record(writes);
         let _writing = self.fronts.writing(writes);
-        let _writing_rare = self.rare_writes.writing(writes);
+        let _writing_hot = self.hot_rows.writing(writes);
         let _writing_nodes = self.node_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
         let mut options = WriteOptions::default();
@@ -394,7 +395,7 @@ impl KvRead for StateDb {
             let found = self.db.get_pinned_cf(self.cf(family(space)), key);
             found.map(to_bytes).map_err(|error| self.failed(error))
         };
-        self.rare_writes.get(self.rare_writes.generation(), space, key, || match &self.new_ids {
+        self.hot_rows.get(self.hot_rows.generation(), space, key, || match &self.new_ids {
             Some(new_ids) => new_ids.get(space, key, read, |beginning| self.gap(beginning, key)),
             None => read(),
         })
@@ -427,7 +428,7 @@ struct Pinned {
     snapshot: Snapshot<'static>,
     db: Arc<StateDb>,
     moment: Moment,
-    /// Of [`RareWrites`], at this moment.
+    /// Of [`HotRows`], at this moment.
     generation: Option<u64>,
     /// Of [`NodeWrites`].
     node_generation: Option<u64>,
@@ -440,14 +441,14 @@ impl StateView {
         db: Arc<StateDb>,
         position: impl FnOnce(&dyn Fn(&[u8]) -> Result<Option<Vec<u8>>, KvError>) -> Result<Position, KvError>,
     ) -> Result<Self, KvError> {
-        let (before, nodes_before) = (db.rare_writes.generation(), db.node_writes.generation());
+        let (before, nodes_before) = (db.hot_rows.generation(), db.node_writes.generation());
         let database: *const DB = &db.db;
         // SAFETY: the snapshot borrows the database inside `db`. An Arc's content never moves, the
         // Arc is kept beside the snapshot for as long as it lives, and is declared after it, so it
         // is dropped after it. The 'static borrow never leaves `Pinned`: methods give out copies.
         #[allow(unsafe_code)]
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
-        let generation = before.filter(|_| db.rare_writes.generation() == before);
+        let generation = before.filter(|_| db.hot_rows.generation() == before);
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
         Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position }) })
@@ -467,7 +468,7 @@ impl StateView {
 impl KvRead for StateView {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         let inner = &*self.inner;
-        inner.db.rare_writes.get(inner.generation, space, key, || {
+        inner.db.hot_rows.get(inner.generation, space, key, || {
             let found = inner.snapshot.get_pinned_cf(inner.db.cf(family(space)), key);
             found.map(to_bytes).map_err(|error| inner.db.failed(error))
         })
@@ -485,7 +486,7 @@ impl KvRead for StateView {
         match space {
             Space::State => {
                 let read = || inner.db.scan_at(&inner.moment, from, to, rows);
-                inner.db.rare_writes.scan(inner.generation, (from, to, limit), read)
+                inner.db.hot_rows.scan(inner.generation, (from, to, limit), read)
             }
             Space::Inline => rows(from),
         }

@@ -7,12 +7,9 @@
 //! Owner: the state database, in memory only. Each write to such a row begins a new generation and forgets all rows. A
 //! view knows the generation of its moment, and uses and keeps rows only while this is still the present generation. So
 //! it never sees a row of another moment.
-//!
-//! The rows of nodes have a generation of their own ([`NodeWrites`]), by which the replica manager keeps them decoded.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
@@ -31,7 +28,7 @@ fn is_kept(space: Space, key: &[u8]) -> bool {
 }
 
 #[derive(Default)]
-pub(super) struct RareWrites(Mutex<Kept>);
+pub(super) struct HotRows(Mutex<Kept>);
 
 #[derive(Default)]
 struct Kept {
@@ -51,7 +48,7 @@ struct KeptScan {
 }
 
 /// A write to such rows is under way until this is dropped.
-pub(super) struct Writing<'a>(&'a RareWrites);
+pub(super) struct Writing<'a>(&'a HotRows);
 
 impl Drop for Writing<'_> {
     fn drop(&mut self) {
@@ -59,7 +56,7 @@ impl Drop for Writing<'_> {
     }
 }
 
-impl RareWrites {
+impl HotRows {
     fn lock(&self) -> MutexGuard<'_, Kept> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -138,50 +135,6 @@ impl RareWrites {
     }
 }
 
-/// Counts the writes to rows of nodes. Those of incarnations are left out, because each put writes them.
-pub(super) struct NodeWrites {
-    generation: AtomicU64,
-}
-
-/// The generation while rows of nodes are being written.
-const CHANGING: u64 = 0;
-
-/// No two databases of a process share a generation, because an installed snapshot takes the place of another database.
-fn unused_generation() -> u64 {
-    static NEXT: AtomicU64 = AtomicU64::new(CHANGING + 1);
-    NEXT.fetch_add(1, Ordering::Relaxed)
-}
-
-/// A write to rows of nodes is under way until this is dropped.
-pub(super) struct WritingNodes<'a>(&'a NodeWrites);
-
-impl Drop for WritingNodes<'_> {
-    fn drop(&mut self) {
-        self.0.generation.store(unused_generation(), Ordering::SeqCst);
-    }
-}
-
-impl Default for NodeWrites {
-    fn default() -> Self {
-        Self { generation: AtomicU64::new(unused_generation()) }
-    }
-}
-
-impl NodeWrites {
-    /// The present generation. None while rows of nodes are being written.
-    pub fn generation(&self) -> Option<u64> {
-        Some(self.generation.load(Ordering::SeqCst)).filter(|generation| *generation != CHANGING)
-    }
-
-    /// As [`RareWrites::writing`]. Only apply writes, so there is one write at a time.
-    pub fn writing(&self, writes: &WriteSet) -> Option<WritingNodes<'_>> {
-        let first_of = |kind: u8| (Space::State, vec![kind]);
-        writes.map.range(first_of(Kind::Node as u8)..first_of(Kind::Node as u8 + 1)).next()?;
-        self.generation.store(CHANGING, Ordering::SeqCst);
-        Some(WritingNodes(self))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use metadata_core::rows::key_bytes;
@@ -197,7 +150,7 @@ mod tests {
 
     #[test]
     fn a_row_is_read_once_and_again_after_a_write() {
-        let rows = RareWrites::default();
+        let rows = HotRows::default();
         let get = |generation, text| rows.get(generation, Space::State, KEY, || row(text)).unwrap().unwrap();
         let before = rows.generation();
         assert_eq!(get(before, "old"), "old");
@@ -231,7 +184,7 @@ mod tests {
     #[test]
     fn the_signing_keys_are_scanned_once_and_again_after_a_write() {
         const FIRST: u8 = Kind::SigningKey as u8;
-        let rows = RareWrites::default();
+        let rows = HotRows::default();
         let scan = |generation, end: u8, stored: usize| {
             let read = || Ok(vec![(Bytes::new(), Bytes::new()); stored]);
             rows.scan(generation, (&[FIRST][..], &[end][..], 10), read).unwrap().len()
@@ -248,7 +201,7 @@ mod tests {
 
     #[test]
     fn other_rows_are_never_kept() {
-        let rows = RareWrites::default();
+        let rows = HotRows::default();
         for (space, kind) in
             [(Space::State, Kind::Head), (Space::State, Kind::Meta), (Space::Inline, Kind::Bucket)]
         {
