@@ -9,9 +9,10 @@ use crate::error::{DfsError, ErrorCode};
 use crate::limits::MAX_NODE_ID_BYTES;
 use crate::short_string::ShortString;
 
+const DIGITS: &[u8; 16] = b"0123456789abcdef";
+
 /// Writes `bytes` as lower-case hex.
 pub fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
     let mut text = String::with_capacity(bytes.len() * 2);
     for byte in bytes {
         text.push(DIGITS[usize::from(byte >> 4)] as char);
@@ -160,7 +161,8 @@ macro_rules! hash_id {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&hex(&self.0))
+                let digits = self.0.map(|byte| [byte >> 4, byte & 15].map(|half| DIGITS[usize::from(half)]));
+                f.write_str(std::str::from_utf8(digits.as_flattened()).expect("hex is ASCII"))
             }
         }
 
@@ -266,6 +268,7 @@ mod tests {
         let file = FileId([7; 16]);
         assert_eq!(file.to_string().parse::<FileId>().unwrap(), file);
         let chunk = ChunkId([0xab; 32]);
+        assert_eq!(chunk.to_string(), "ab".repeat(32));
         assert_eq!(chunk.to_string().parse::<ChunkId>().unwrap(), chunk);
         assert!("zz".parse::<ChunkId>().is_err());
         assert!(FileId::from_slice(&[0; 15]).is_err());
