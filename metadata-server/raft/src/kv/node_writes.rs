@@ -2,8 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use metadata_core::kv::{Space, WriteSet};
-use metadata_core::rows::Kind;
+use metadata_core::kv::WriteSet;
+use metadata_core::rows::{self, nodes::Nodes};
 
 /// Counts the writes to rows of nodes. Those of incarnations are left out, because each put writes them.
 pub(super) struct NodeWrites {
@@ -43,8 +43,7 @@ impl NodeWrites {
     /// To be called before `writes` are written. The result is held until they are. Only apply writes, so there is one
     /// write at a time.
     pub fn writing(&self, writes: &WriteSet) -> Option<WritingNodes<'_>> {
-        let first_of = |kind: u8| (Space::State, vec![kind]);
-        writes.map.range(first_of(Kind::Node as u8)..first_of(Kind::Node as u8 + 1)).next()?;
+        rows::written::<Nodes>(writes).next()?;
         self.generation.store(CHANGING, Ordering::SeqCst);
         Some(WritingNodes(self))
     }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use dfs_types::Position;
 use metadata_core::chunk_journal::ChunkJournal;
 use metadata_core::kv::{KvError, KvPair, KvRead, Space, WriteSet};
@@ -41,6 +41,10 @@ const LIVE_FILE_BYTES: [&CStr; 2] = [c"rocksdb.live-sst-files-size", c"rocksdb.l
 const READ_AHEAD_BYTES: usize = 1 << 20;
 /// Deleted rows that the search for a gap walks over at most.
 const MOST_SKIPPED_ROWS: u64 = 1000;
+/// The rows of a scan share allocations of this size. A field that outlives the scan holds on to one of them.
+const SCAN_BUFFER_BYTES: usize = 4096;
+/// What a write takes in a batch beside its key and value, with room to spare for Raft's own rows.
+const BATCH_OVERHEAD_BYTES: usize = 16;
 
 /// An open state database. It is closed when its last handle and its last view are dropped.
 pub struct StateDb {
@@ -221,11 +225,12 @@ impl StateDb {
 
     /// Commits `writes` and `rows` (Raft's own, in a space apart) as one atomic batch.
     pub fn commit(&self, writes: &WriteSet, rows: &[(&[u8], Vec<u8>)]) -> Result<(), KvError> {
-        let mut batch = WriteBatch::default();
-        let mut bytes = 0;
+        let bytes: usize =
+            writes.map.iter().map(|((_, key), value)| key.len() + value.as_ref().map_or(0, Bytes::len)).sum();
+        let mut batch = WriteBatch::with_capacity_bytes(bytes + BATCH_OVERHEAD_BYTES * writes.len());
+        let families = Space::ALL.map(|space| self.cf(family(space)));
         for ((space, key), value) in &writes.map {
-            bytes += key.len() + value.as_ref().map_or(0, Bytes::len);
-            let cf = self.cf(family(*space));
+            let cf = families[*space as usize];
             match value {
                 Some(value) => batch.put_cf(cf, key, value),
                 None => batch.delete_cf(cf, key),
@@ -236,7 +241,7 @@ impl StateDb {
         }
         self.chunk_journal.record(writes);
         let _writing = self.fronts.writing(writes);
-        let _writing_hot = self.hot_rows.writing(writes);
+        let writing_hot = self.hot_rows.writing(writes);
         let _writing_nodes = self.node_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
         let mut options = WriteOptions::default();
@@ -244,6 +249,9 @@ impl StateDb {
         // It waits when the write buffers are full, because their flush hangs.
         let _pending = self.stalls.begin();
         self.db.write_opt(batch, &options).map_err(|error| self.failed(error))?;
+        if let Some(writing) = writing_hot {
+            writing.succeeded();
+        }
         metrics::counter!("fs_state_rows_written_total").increment(writes.len() as u64);
         metrics::counter!("fs_state_bytes_written_total").increment(bytes as u64);
         Ok(())
@@ -378,11 +386,22 @@ fn collect(
     limit: usize,
 ) -> Result<Vec<KvPair>, rocksdb::Error> {
     let mut out = Vec::with_capacity(limit.min(256));
+    let mut buffer = BytesMut::new();
     rows.seek(from);
     while out.len() < limit {
         let Some((key, value)) = rows.item() else { break };
-        out.push((Bytes::copy_from_slice(key), Bytes::copy_from_slice(value)));
-        rows.next();
+        let bytes = key.len() + value.len();
+        if buffer.capacity() < bytes {
+            let expected = bytes.saturating_mul(limit - out.len());
+            buffer = BytesMut::with_capacity(expected.min(SCAN_BUFFER_BYTES).max(bytes));
+        }
+        buffer.extend_from_slice(key);
+        buffer.extend_from_slice(value);
+        out.push((buffer.split_to(key.len()).freeze(), buffer.split().freeze()));
+        // The step behind the last row could walk over many deleted ones.
+        if out.len() < limit {
+            rows.next();
+        }
     }
     rows.status()?;
     Ok(out)
@@ -395,7 +414,7 @@ impl KvRead for StateDb {
             let found = self.db.get_pinned_cf(self.cf(family(space)), key);
             found.map(to_bytes).map_err(|error| self.failed(error))
         };
-        self.hot_rows.get(self.hot_rows.generation(), space, key, || match &self.new_ids {
+        self.hot_rows.get(None, space, key, || match &self.new_ids {
             Some(new_ids) => new_ids.get(space, key, read, |beginning| self.gap(beginning, key)),
             None => read(),
         })
@@ -405,13 +424,15 @@ impl KvRead for StateDb {
         if from >= to || limit == 0 {
             return Ok(Vec::new());
         }
-        let rows = |from: &[u8]| {
+        let rows = |from: &[u8], limit| {
             let rows = self.db.raw_iterator_cf_opt(self.cf(family(space)), bounded(to));
             collect(rows, from, limit).map_err(|error| self.failed(error))
         };
         match space {
-            Space::State => self.scan_at(&self.fronts.present(), from, to, rows),
-            Space::Inline => rows(from),
+            Space::State => self.hot_rows.scan(None, (from, to, limit), |limit| {
+                self.scan_at(&self.fronts.present(), from, to, |start| rows(start, limit))
+            }),
+            Space::Inline => rows(from, limit),
         }
     }
 }
@@ -428,8 +449,8 @@ struct Pinned {
     snapshot: Snapshot<'static>,
     db: Arc<StateDb>,
     moment: Moment,
-    /// Of [`HotRows`], at this moment.
-    generation: Option<u64>,
+    /// Of [`HotRows`], from before this moment.
+    generation: u64,
     /// Of [`NodeWrites`].
     node_generation: Option<u64>,
     position: Position,
@@ -441,14 +462,13 @@ impl StateView {
         db: Arc<StateDb>,
         position: impl FnOnce(&dyn Fn(&[u8]) -> Result<Option<Vec<u8>>, KvError>) -> Result<Position, KvError>,
     ) -> Result<Self, KvError> {
-        let (before, nodes_before) = (db.hot_rows.generation(), db.node_writes.generation());
+        let (generation, nodes_before) = (db.hot_rows.generation(), db.node_writes.generation());
         let database: *const DB = &db.db;
         // SAFETY: the snapshot borrows the database inside `db`. An Arc's content never moves, the
         // Arc is kept beside the snapshot for as long as it lives, and is declared after it, so it
         // is dropped after it. The 'static borrow never leaves `Pinned`: methods give out copies.
         #[allow(unsafe_code)]
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
-        let generation = before.filter(|_| db.hot_rows.generation() == before);
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
         Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position }) })
@@ -468,7 +488,7 @@ impl StateView {
 impl KvRead for StateView {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
         let inner = &*self.inner;
-        inner.db.hot_rows.get(inner.generation, space, key, || {
+        inner.db.hot_rows.get(Some(inner.generation), space, key, || {
             let found = inner.snapshot.get_pinned_cf(inner.db.cf(family(space)), key);
             found.map(to_bytes).map_err(|error| inner.db.failed(error))
         })
@@ -479,16 +499,16 @@ impl KvRead for StateView {
             return Ok(Vec::new());
         }
         let inner = &*self.inner;
-        let rows = |from: &[u8]| {
+        let rows = |from: &[u8], limit| {
             let rows = inner.snapshot.raw_iterator_cf_opt(inner.db.cf(family(space)), bounded(to));
             collect(rows, from, limit).map_err(|error| inner.db.failed(error))
         };
         match space {
             Space::State => {
-                let read = || inner.db.scan_at(&inner.moment, from, to, rows);
-                inner.db.hot_rows.scan(inner.generation, (from, to, limit), read)
+                let read = |limit| inner.db.scan_at(&inner.moment, from, to, |start| rows(start, limit));
+                inner.db.hot_rows.scan(Some(inner.generation), (from, to, limit), read)
             }
-            Space::Inline => rows(from),
+            Space::Inline => rows(from, limit),
         }
     }
 

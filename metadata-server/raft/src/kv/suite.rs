@@ -214,9 +214,9 @@ proptest! {
     /// a bucket that was changed or deleted, is never found as it was before.
     #[test]
     fn kept_rows_are_those_of_their_moment(
-        steps in prop::collection::vec((0u8..4, any::<bool>(), any::<bool>()), 1..60)
+        steps in prop::collection::vec((0u8..6, any::<bool>(), any::<bool>()), 1..60)
     ) {
-        let kinds = [Kind::Meta, Kind::Bucket, Kind::BucketByName, Kind::Head];
+        let kinds = [Kind::Meta, Kind::Bucket, Kind::Head, Kind::SigningKey, Kind::SigningKey, Kind::UploadTombstone];
         let key = |place: u8| [kinds[usize::from(place)] as u8, place];
         let dir = tempfile::tempdir().unwrap();
         let rocks = Arc::new(StateDb::open(&dir.path().join("db"), &options(), true).unwrap());
@@ -234,8 +234,12 @@ proptest! {
                 let view = StateView::pin(Arc::clone(&rocks), |_| Ok(Position(1))).unwrap();
                 pinned = Some((view, memory.clone()));
             }
-            for place in 0..4 {
-                let get = |kv: &dyn KvRead| kv.get(Space::State, &key(place)).unwrap();
+            for place in 0..6 {
+                let kind = key(place)[0];
+                let get = |kv: &dyn KvRead| {
+                    let first = kv.scan(Space::State, &[kind], &[kind + 1], 1 + number % 3).unwrap();
+                    (kv.get(Space::State, &key(place)).unwrap(), first)
+                };
                 prop_assert_eq!(get(&*rocks), get(&memory));
                 if let Some((view, then)) = &pinned {
                     prop_assert_eq!(get(view), get(then));
