@@ -27,7 +27,7 @@ use super::reader::Reader;
 use super::recovery::fork_writes::is_write;
 #[cfg(test)]
 use super::storage::state_store::Progress;
-use super::types::RaftMetrics;
+use super::types::{RaftMetrics, StoredMembership};
 use crate::kv::{DatabaseCounters, StateView, StoreOptions};
 use crate::space::is_short;
 
@@ -65,6 +65,11 @@ impl Consensus {
         self.inner.local.raft.metrics().borrow().clone()
     }
 
+    /// For the path of a request: a copy of the metrics has several maps.
+    fn membership(&self) -> Arc<StoredMembership> {
+        Arc::clone(&self.inner.local.raft.metrics().borrow().membership_config)
+    }
+
     /// The `dfs.v1.Raft` service to serve on this member's port.
     pub fn raft_service(&self, forward: Arc<dyn ForwardHandler>) -> v1::raft_server::RaftServer<RaftService> {
         RaftService::server(Arc::clone(&self.inner.local), forward)
@@ -73,8 +78,8 @@ impl Consensus {
     /// This server as a member. Its address is the one that the others know, or empty while it is blank.
     pub fn me(&self) -> Member {
         let local = &self.inner.local;
-        let metrics = self.metrics();
-        let node = metrics.membership_config.membership().get_node(&local.raft_id);
+        let members = self.membership();
+        let node = members.get_node(&local.raft_id);
         let address = node.map_or_else(String::new, |node| node.address.clone());
         Member { name: local.name.clone(), raft_id: local.raft_id, address }
     }
@@ -196,7 +201,8 @@ impl Consensus {
 
     /// The leader this server knows of.
     pub fn leader(&self) -> Option<Member> {
-        let metrics = self.metrics();
+        let metrics = self.inner.local.raft.metrics();
+        let metrics = metrics.borrow();
         let raft_id = metrics.current_leader?;
         let node = metrics.membership_config.membership().get_node(&raft_id)?.clone();
         Some(Member { name: node.name, raft_id, address: node.address })
@@ -204,9 +210,8 @@ impl Consensus {
 
     /// The member with this name, voter or learner.
     pub fn member(&self, name: &str) -> Option<Member> {
-        let metrics = self.metrics();
-        let mut members = metrics.membership_config.nodes();
-        let (raft_id, node) = members.find(|(_, node)| node.name == name)?;
+        let members = self.membership();
+        let (raft_id, node) = members.nodes().find(|(_, node)| node.name == name)?;
         Some(Member { name: node.name.clone(), raft_id: *raft_id, address: node.address.clone() })
     }
 
@@ -214,7 +219,7 @@ impl Consensus {
     /// it a short time ago.
     pub fn leader_is_well(&self) -> bool {
         let local = &self.inner.local;
-        elections::leader_is_well(&self.metrics(), &local.heard, local.election_min)
+        elections::leader_is_well(&local.raft.metrics().borrow(), &local.heard, local.election_min)
     }
 
     /// Whether a write of this member has waited for its disk for seconds.
@@ -257,17 +262,17 @@ impl Consensus {
 
     /// Whether a server of this name is a member, or becomes one now.
     pub fn has_member(&self, name: &str) -> bool {
-        self.metrics().membership_config.nodes().any(|(_, node)| node.name == name)
+        self.membership().nodes().any(|(_, node)| node.name == name)
     }
 
     /// Of voters and learners, as far as this server knows. It asks none of them.
     pub fn member_names(&self) -> BTreeSet<String> {
-        self.metrics().membership_config.nodes().map(|(_, node)| node.name.clone()).collect()
+        self.membership().nodes().map(|(_, node)| node.name.clone()).collect()
     }
 
     /// host:port of all members, as far as this server knows.
     pub fn addresses(&self) -> Vec<String> {
-        self.metrics().membership_config.nodes().map(|(_, node)| node.address.clone()).collect()
+        self.membership().nodes().map(|(_, node)| node.address.clone()).collect()
     }
 
     /// The leader of an older cluster to which this server belonged, if that goes on beside the one of this server.

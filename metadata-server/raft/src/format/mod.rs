@@ -10,6 +10,7 @@ mod v1;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -37,7 +38,13 @@ pub enum CodecError {
 }
 
 pub fn encode<T: Frozen>(value: &T) -> Vec<u8> {
-    postcard::to_extend(&value.to_record(), vec![FORMAT]).expect("our records serialize")
+    let record = value.to_record();
+    let length: usize =
+        postcard::serialize_with_flavor(&record, Size::default()).expect("our records serialize");
+    // With no room to spare, it becomes `Bytes` without another allocation.
+    let mut bytes = Vec::with_capacity(1 + length);
+    bytes.push(FORMAT);
+    postcard::to_extend(&record, bytes).expect("our records serialize")
 }
 
 /// Every byte must be used.

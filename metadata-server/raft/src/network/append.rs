@@ -51,7 +51,7 @@ pub struct Follower {
     pub peers: Peers,
     pub peer: Arc<Peer>,
     pub target: u64,
-    pub node: Node,
+    pub node: Arc<Node>,
 }
 
 /// Sends entries. Dropping it ends what is in flight.
@@ -221,25 +221,23 @@ impl Follower {
         lane: &Lane,
         request: AppendRequest,
         wants_lease: bool,
-    ) -> BoxFuture<'static, Result<(AppendResponse, Duration), Failed>> {
-        if let Err(failed) = self.peer.usable() {
-            return Box::pin(std::future::ready(Err(failed)));
-        }
+    ) -> impl Future<Output = Result<(AppendResponse, Duration), Failed>> + Send + use<> {
         let (vote, prev, upto) = (request.vote, request.prev_log_id, request.last_log_id());
         // Read before the request leaves. What is acknowledged later does not contradict its response.
         let acknowledged = self.peer.acknowledged(vote);
         let known_span = self.peer.known_span.load(Ordering::Relaxed);
         let lineage = self.peers.lineage.get().map(|own| own.lock().message(known_span));
-        let answer = lane.send(v1::RaftMessage {
+        let message = v1::RaftMessage {
             target_raft_id: self.target.to_be_bytes().to_vec().into(),
             payload: encode(&Append { acknowledged, request }).into(),
             wants_lease,
             lineage,
             ..Default::default()
-        });
-        let (peer, raft_id, member) = (Arc::clone(&self.peer), self.target, self.node.name.clone());
-        Box::pin(async move {
-            let answer = answer.await;
+        };
+        let sent = self.peer.usable().map(|()| lane.send(message));
+        let (peer, raft_id, node) = (Arc::clone(&self.peer), self.target, Arc::clone(&self.node));
+        async move {
+            let answer = sent?.await;
             peer.known_span.store(answer.as_ref().map_or(0, |answer| answer.known_span), Ordering::Relaxed);
             let answer = answer?;
             let response: AppendResponse = decode(&answer.payload).map_err(Failed::new)?;
@@ -249,7 +247,7 @@ impl Follower {
                 AppendResponse::Conflict if prev.is_some() && acknowledged >= prev => {
                     if peer.quarantine() {
                         tracing::error!(
-                            member,
+                            member = node.name.as_str(),
                             raft_id,
                             ?acknowledged,
                             "a member lost entries it had acknowledged: quarantined; wipe it and add it again"
@@ -260,7 +258,7 @@ impl Follower {
                 AppendResponse::Conflict | AppendResponse::HigherVote(_) => {}
             }
             Ok((response, Duration::from_millis(answer.lease_ms)))
-        })
+        }
     }
 }
 

@@ -12,7 +12,6 @@ use std::time::Duration;
 
 use dfs_proto::v1::RaftMessage;
 use dfs_proto::v1::raft_client::RaftClient;
-use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt as _, TryStreamExt as _};
 use tokio::sync::{mpsc, oneshot};
@@ -58,15 +57,18 @@ impl Lane {
     }
 
     /// The request takes its place in the order now, and not when the future is polled.
-    pub fn send(&self, message: RaftMessage) -> BoxFuture<'static, Result<RaftMessage, Failed>> {
+    pub fn send(
+        &self,
+        message: RaftMessage,
+    ) -> impl Future<Output = Result<RaftMessage, Failed>> + Send + use<> {
         let (reply, response) = oneshot::channel();
         let is_queued = self.calls.try_send((message, reply)).is_ok();
-        Box::pin(async move {
+        async move {
             if !is_queued {
                 return Err(Failed::new("the lane to this member is full or closed"));
             }
             response.await.map_err(Failed::new)?
-        })
+        }
     }
 }
 

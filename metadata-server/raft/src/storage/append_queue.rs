@@ -46,7 +46,11 @@ impl AppendQueue {
     #[must_use]
     pub(super) fn push(&self, entries: Vec<Entry>, callback: IOFlushed<TypeConfig>) -> bool {
         let mut waiting = self.waiting();
-        waiting.entries.extend(entries);
+        if waiting.entries.is_empty() {
+            waiting.entries = entries;
+        } else {
+            waiting.entries.extend(entries);
+        }
         waiting.callbacks.push(callback);
         waiting.submitted += 1;
         !std::mem::replace(&mut waiting.has_writer, true)

@@ -122,8 +122,10 @@ impl WitnessFile {
             return Err(io::Error::other(failed.clone()));
         }
         wanted.witness.last = last;
-        wanted.behind = true;
-        self.shared.wake.notify_one();
+        // A writer that is behind already will look again by itself.
+        if !std::mem::replace(&mut wanted.behind, true) {
+            self.shared.wake.notify_one();
+        }
         Ok(())
     }
 
