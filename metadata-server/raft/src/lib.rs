@@ -29,6 +29,7 @@ mod format;
 mod handle;
 mod idle;
 pub mod kv;
+mod lead;
 mod lease;
 mod lone_state;
 mod members;

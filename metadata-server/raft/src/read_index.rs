@@ -16,14 +16,14 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use openraft::ServerState;
 use tokio::time::{Instant, sleep};
 
+use crate::lead::{Lead, LeadCache};
 use crate::lease::{LeaderLease, LeaseScope, uptime};
 use crate::members::elections::is_quorum;
 use crate::network::append::Follower;
 use crate::network::peers::Peers;
-use crate::types::{AppendRequest, AppendResponse, LogId, Raft, Vote};
+use crate::types::{AppendRequest, AppendResponse, LogId, Node, StoredMembership, Vote};
 
 /// After this time without a quorum, a round asks the other voters too.
 const HEDGE_DELAY: Duration = Duration::from_millis(5);
@@ -31,60 +31,51 @@ const HEDGE_DELAY: Duration = Duration::from_millis(5);
 const RANK_AGAIN: Duration = Duration::from_secs(1);
 
 pub struct ReadIndex {
-    raft: Raft,
+    lead: Arc<LeadCache>,
     peers: Peers,
-    me: u64,
+    /// For the response of a follower.
+    patience: Duration,
+    /// The other members, and the entry that made them the members.
+    followers: BTreeMap<u64, Arc<Follower>>,
+    membership: Option<LogId>,
     ranking: Ranking,
     lease: Option<LeaderLease>,
 }
 
 impl ReadIndex {
-    pub fn new(raft: Raft, peers: Peers, lease: Option<LeaderLease>) -> Self {
-        let me = raft.metrics().borrow().id;
-        Self { raft, peers, me, ranking: Ranking::default(), lease }
+    pub fn new(lead: Arc<LeadCache>, peers: Peers, patience: Duration, lease: Option<LeaderLease>) -> Self {
+        let (followers, ranking) = (BTreeMap::new(), Ranking::default());
+        Self { lead, peers, patience, followers, membership: None, ranking, lease }
     }
 
     /// What was committed at some moment during this call, after which a quorum still followed this server. None: that could
     /// not be confirmed here.
     pub async fn confirm(&mut self) -> Option<LogId> {
-        let me = self.me;
-        // All from one moment in openraft's core. Its metrics may be older.
-        let state = self.raft.with_raft_state(move |state| {
-            let vote = *state.vote_ref();
-            let leads = state.server_state == ServerState::Leader
-                && vote == Vote::new_committed(vote.leader_id.term, me);
-            // Only an entry of its own term shows that this leader knows all that earlier ones have committed.
-            let committed =
-                state.local_committed().copied().filter(|id| leads && id.leader_id == vote.leader_id)?;
-            Some((vote, committed, Arc::clone(state.membership_state.effective())))
-        });
-        let (vote, committed, members) = state.await.ok()??;
+        let Lead { vote, committed, members, .. } = self.lead.get().await?;
         self.peers.announce_commit();
         let (scope, asked) = (LeaseScope { vote, membership: *members.log_id() }, uptime());
         if self.lease.as_ref().is_some_and(|lease| lease.holds(scope, asked)) {
             return Some(committed);
         }
-        let limit = Duration::from_millis(self.raft.config().heartbeat_interval);
-        let (peers, wants_lease) = (&self.peers, self.lease.is_some());
-        let promises = Arc::new(Mutex::new(BTreeMap::new()));
+        let me = vote.leader_id.node_id;
+        self.update_followers(me, &members);
+        let (followers, patience) = (&self.followers, self.patience);
+        let promises = self.lease.as_ref().map(|_| Arc::new(Mutex::new(BTreeMap::<u64, Duration>::new())));
         let ask = |target: u64| {
-            let follower = members.get_node(&target).map(|node| Follower {
-                peers: peers.clone(),
-                peer: peers.peer(target),
-                target,
-                node: node.clone(),
-            });
-            let promises = Arc::clone(&promises);
+            let (follower, promises) = (followers.get(&target).cloned(), promises.clone());
             async move {
-                let (follows, promised) = heartbeat(follower?, vote, committed, limit, wants_lease).await?;
-                promises.lock().unwrap_or_else(PoisonError::into_inner).insert(target, promised);
+                let (follows, promised) =
+                    heartbeat(follower?, vote, committed, patience, promises.is_some()).await?;
+                if let Some(promises) = promises {
+                    promises.lock().unwrap_or_else(PoisonError::into_inner).insert(target, promised);
+                }
                 Some(follows)
             }
         };
         if !self.ranking.gather(me, members.membership().get_joint_config(), ask).await {
             return None;
         }
-        if let Some(lease) = &mut self.lease {
+        if let Some((lease, promises)) = self.lease.as_mut().zip(promises) {
             let promises = promises.lock().unwrap_or_else(PoisonError::into_inner);
             let of_quorum =
                 self.ranking.fastest.iter().map(|id| promises.get(id).copied().unwrap_or_default());
@@ -92,11 +83,29 @@ impl ReadIndex {
         }
         Some(committed)
     }
+
+    fn update_followers(&mut self, me: u64, members: &StoredMembership) {
+        if self.membership.is_some() && self.membership == *members.log_id() {
+            return;
+        }
+        let peers = &self.peers;
+        let follower = |target: u64, node: &Node| {
+            Arc::new(Follower {
+                peers: peers.clone(),
+                peer: peers.peer(target),
+                target,
+                node: Arc::new(node.clone()),
+            })
+        };
+        let others = members.nodes().filter(|(target, _)| **target != me);
+        self.followers = others.map(|(target, node)| (*target, follower(*target, node))).collect();
+        self.membership = *members.log_id();
+    }
 }
 
 /// Whether the follower accepts this vote, and for how long it promises a lease. None: it does not say.
 async fn heartbeat(
-    follower: Follower,
+    follower: Arc<Follower>,
     vote: Vote,
     committed: LogId,
     limit: Duration,
@@ -123,19 +132,22 @@ impl Ranking {
     where
         F: Future<Output = Option<bool>> + Send + 'static,
     {
-        let voters: BTreeSet<u64> = configs.iter().flatten().copied().filter(|id| *id != me).collect();
-        let (first, mut rest): (Vec<u64>, Vec<u64>) =
-            voters.into_iter().partition(|id| self.fastest.contains(id));
+        let mut rest: Vec<u64> = configs.iter().flatten().copied().filter(|id| *id != me).collect();
+        rest.sort_unstable();
+        rest.dedup();
         let call = |id: u64| {
             let response = ask(id);
             async move { (id, response.await) }
         };
-        let mut granted = vec![me];
-        let mut asks_all = !is_quorum(configs, &[&granted[..], &first[..]].concat());
+        // For a moment it has those that are asked first, to see whether they would be enough.
+        let mut granted = Vec::with_capacity(1 + rest.len());
+        granted.push(me);
+        granted.extend(rest.extract_if(.., |id| self.fastest.contains(id)));
+        let mut asks_all = !is_quorum(configs, &granted);
         if self.ranked.is_none_or(|at| at.elapsed() >= RANK_AGAIN) {
             (asks_all, self.ranked) = (true, Some(Instant::now()));
         }
-        let mut calls: FuturesUnordered<_> = first.into_iter().map(call).collect();
+        let mut calls: FuturesUnordered<_> = granted.drain(1..).map(call).collect();
         let mut late = std::pin::pin!(sleep(HEDGE_DELAY));
         let is_confirmed = loop {
             if is_quorum(configs, &granted) {
@@ -158,7 +170,8 @@ impl Ranking {
             // A late response may still show that a follower has lost entries.
             tokio::spawn(calls.count());
         }
-        self.fastest = granted.split_off(1);
+        granted.remove(0);
+        self.fastest = granted;
         is_confirmed
     }
 }

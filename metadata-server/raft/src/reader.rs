@@ -1,6 +1,8 @@
 //! Linearizable reads. All reads that wait share the next round, and there is one round at a time. A round asks a
 //! quorum whether this server still leads (`read_index.rs`), and then waits until the state has applied
 //! everything that was committed by then. All reads of the round get the same view. No read joins a round that has begun.
+//!
+//! A member that is alone is its own quorum. While no write is under way, its reads need no round.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,9 +14,10 @@ use openraft::{LogIdOptionExt, ReadPolicy};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::lead::{Lead, LeadCache};
 use super::proposer::not_leader;
 use super::read_index::ReadIndex;
-use super::storage::state_store::StateStore;
+use super::storage::state_store::{Progress, StateStore};
 use super::types::{LogId, Raft};
 use crate::kv::StateView;
 
@@ -30,6 +33,8 @@ struct Waiting {
 #[derive(Clone)]
 pub struct Reader {
     queue: mpsc::Sender<Waiting>,
+    lead: Arc<LeadCache>,
+    state: Arc<StateStore>,
 }
 
 fn no_majority() -> DfsError {
@@ -40,14 +45,18 @@ impl Reader {
     /// The handle, and the task to run.
     pub fn new(
         raft: Raft,
+        lead: Arc<LeadCache>,
         read_index: ReadIndex,
         state: Arc<StateStore>,
     ) -> (Self, impl Future<Output = ()> + Send + 'static) {
         let (queue, waiting) = mpsc::channel(MAX_WAITING_COMMANDS);
-        (Self { queue }, rounds(raft, read_index, state, waiting))
+        (Self { queue, lead, state: Arc::clone(&state) }, rounds(raft, read_index, state, waiting))
     }
 
     pub async fn read(&self, deadline: Instant) -> Result<StateView, DfsError> {
+        if self.needs_no_round() {
+            return view(&self.state);
+        }
         let (answer, answered) = oneshot::channel();
         self.queue.try_send(Waiting { deadline, answer }).map_err(|error| match error {
             mpsc::error::TrySendError::Full(_) => DfsError::new(ErrorCode::Overloaded, "too many reads wait"),
@@ -58,6 +67,12 @@ impl Reader {
             Ok(Err(_)) => Err(not_leader()),
             Err(_) => Err(no_majority()),
         }
+    }
+
+    fn needs_no_round(&self) -> bool {
+        let Some(lead) = self.lead.unchanged().filter(Lead::is_alone) else { return false };
+        let progress: Progress = *self.state.progress().borrow();
+        progress.goes_on() && progress.applied.next_index() > lead.committed.index
     }
 }
 
@@ -121,5 +136,9 @@ async fn view_at(
         Ok(_) => return Err(not_leader()),
         Err(_) => return Err(no_majority()),
     }
+    view(state)
+}
+
+fn view(state: &StateStore) -> Result<StateView, DfsError> {
     state.view().map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))
 }

@@ -55,6 +55,7 @@ struct Log {
     cache: Mutex<Cache>,
     /// Entry bytes appended since the process started.
     appended: AtomicU64,
+    accepted_end: AtomicU64,
     committed_end: AtomicU64,
 }
 
@@ -80,6 +81,7 @@ impl LogStore {
             bounds: Mutex::new(bounds),
             cache: Mutex::default(),
             appended: AtomicU64::new(0),
+            accepted_end: AtomicU64::new(0),
             committed_end: AtomicU64::new(0),
         };
         Ok(Self { log: Arc::new(log) })
@@ -87,6 +89,11 @@ impl LogStore {
 
     pub fn bounds(&self) -> Bounds {
         *lock(&self.log.bounds)
+    }
+
+    /// The index behind the entry that was appended last since the start, synced or not. No follower has a later one from here.
+    pub fn accepted_end(&self) -> u64 {
+        self.log.accepted_end.load(Ordering::SeqCst)
     }
 
     /// The index behind the last entry that Raft has called committed since the start.
@@ -222,6 +229,7 @@ impl Log {
             {
                 reached.store(true, Ordering::Release);
             }
+            self.accepted_end.store(entry.log_id.index + 1, Ordering::SeqCst);
             cache.put(entry.clone(), size_of::<Entry>() + payload_bytes(entry));
         }
     }

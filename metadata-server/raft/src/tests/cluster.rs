@@ -88,6 +88,31 @@ async fn three_members_survive_their_leader_and_it_comes_back() {
     group.end().await;
 }
 
+/// It reads without a round only while it is alone, and runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_that_was_alone_needs_a_quorum_for_reads_once_it_has_grown() {
+    let mut group = Group::formed(&["m1"]).await;
+    for written in 1..=20 {
+        group.propose(tick(1)).await;
+        assert_eq!([group.read_total().await, group.read_total().await], [written; 2]);
+    }
+    group.prepare("m2");
+    group.start("m2").await;
+    group.add("m2").await;
+    assert_eq!(group.read_total().await, 20);
+    group.losses.lose("m1", "m2", 0);
+    let short = Instant::now() + Duration::from_millis(300);
+    assert_eq!(group.at("m1").read(short).await.map(|_| ()).unwrap_err().code, ErrorCode::Unavailable);
+    group.losses.heal();
+    group.end().await;
+
+    let group = Group::formed(&["m1"]).await;
+    assert_eq!(group.read_total().await, 0);
+    group.at("m1").shutdown().await;
+    assert_eq!(group.at("m1").read(soon()).await.map(|_| ()).unwrap_err().code, ErrorCode::Unavailable);
+    group.end().await;
+}
+
 /// Reads ask only one follower of two, and that one may be cut off.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_read_needs_either_follower_and_a_replaced_leader_serves_none() {
