@@ -74,7 +74,7 @@ pub(crate) fn bucket_name(text: &str) -> Check {
 }
 
 pub(crate) fn node_id(text: &str) -> Check {
-    NodeId::new(text).map(drop)
+    text.parse::<NodeId>().map(drop)
 }
 
 /// A `+` also needs feature level 10, which `features::permit_name` checks.
