@@ -130,7 +130,7 @@ impl NodeTable {
 
     /// The node that holds a copy, if it still is the incarnation that was given it.
     pub fn holder(&self, copy: &CopyView) -> Option<&NodeAt> {
-        let node = NodeId::new(copy.holder.node_id.as_str()).ok()?;
+        let node: NodeId = copy.holder.node_id.parse().ok()?;
         self.get(&node).filter(|at| copy.holder.current && at.incarnation == copy.holder.incarnation)
     }
 
