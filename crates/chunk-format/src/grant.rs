@@ -15,6 +15,8 @@ const GRANT_VERSION: u8 = 1;
 const KIND: u8 = b'G';
 const OP_GET: u8 = 1;
 const OP_PUT: u8 = 2;
+/// A PUT grant without the node's name. A GET grant has less beside its chunks.
+const FIXED_BYTES: usize = 3 + 5 * 16 + 3 * 8 + 21 + MAC_BYTES;
 
 /// The longest grant. Longer ones are refused unread.
 pub const MAX_GRANT_BYTES: usize = 1024 + MAX_PLAN_CHUNKS * 32;
@@ -73,7 +75,9 @@ impl Grant {
     /// `GrantLimits` if it allows nothing or more than 64 chunks.
     pub fn encode(&self, key: &GrantKey) -> Result<Vec<u8>, FormatError> {
         self.check_limits()?;
-        let mut out = vec![GRANT_VERSION, KIND];
+        let listed = if let Allows::Get(chunks) = &self.allows { chunks.len() } else { 0 };
+        let mut out = Vec::with_capacity(FIXED_BYTES + self.node.as_str().len() + listed * 32);
+        out.extend_from_slice(&[GRANT_VERSION, KIND]);
         out.extend_from_slice(self.cluster.as_bytes());
         put_short_text(&mut out, self.node.as_str());
         out.extend_from_slice(self.incarnation.as_bytes());
@@ -163,7 +167,7 @@ impl Grant {
         }
         let grant = Self {
             cluster: ClusterId(reader.array()?),
-            node: NodeId::new(reader.short_text()?).ok()?,
+            node: reader.short_text()?.parse().ok()?,
             incarnation: Incarnation(reader.array()?),
             principal: PrincipalId(reader.array()?),
             auth_epoch: Position(reader.u64()?),

@@ -12,6 +12,8 @@ use crate::wire::{Reader, put_short_text};
 const RECEIPT_VERSION: u8 = 1;
 const KIND: u8 = b'R';
 const ENTRY_BYTES: usize = 40;
+/// A receipt without the node's name and the entries.
+const FIXED_BYTES: usize = 3 + 4 * 16 + 8 + 2 + MAC_BYTES;
 
 /// The longest receipt. Longer ones are refused unread.
 pub const MAX_RECEIPT_BYTES: usize = 1024 + MAX_PLAN_CHUNKS * ENTRY_BYTES;
@@ -86,7 +88,9 @@ impl Receipt {
     /// `ReceiptLimits` unless it has 1 to 64 chunks.
     pub fn encode(&self, key: &ReceiptKey) -> Result<Vec<u8>, FormatError> {
         self.check_limits()?;
-        let mut out = vec![RECEIPT_VERSION, KIND];
+        let mut out =
+            Vec::with_capacity(FIXED_BYTES + self.node.as_str().len() + self.chunks.len() * ENTRY_BYTES);
+        out.extend_from_slice(&[RECEIPT_VERSION, KIND]);
         out.extend_from_slice(self.cluster.as_bytes());
         out.extend_from_slice(self.realm.as_bytes());
         put_short_text(&mut out, self.node.as_str());
@@ -151,7 +155,7 @@ impl Receipt {
         let receipt = Self {
             cluster: ClusterId(reader.array()?),
             realm: RealmId(reader.array()?),
-            node: NodeId::new(reader.short_text()?).ok()?,
+            node: reader.short_text()?.parse().ok()?,
             incarnation: Incarnation(reader.array()?),
             scope: reader.array()?,
             epoch: Position(reader.u64()?),
