@@ -56,6 +56,14 @@ impl GroupHasher {
         Self { groups: Vec::with_capacity(group_count(sealed_length) as usize), ..Self::new() }
     }
 
+    /// Goes on behind whole groups whose values are known. At least one more byte must follow.
+    pub(crate) fn behind(groups: &[GroupHash], sealed_length: u64) -> Self {
+        let mut hasher = Self::with_length(sealed_length);
+        hasher.groups.extend_from_slice(groups);
+        hasher.current.set_input_offset(groups.len() as u64 * GROUP_BYTES);
+        hasher
+    }
+
     pub fn update(&mut self, mut bytes: &[u8]) {
         while !bytes.is_empty() {
             // A full group is closed only when more follows: the only group of a chunk is its root.

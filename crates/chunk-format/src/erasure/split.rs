@@ -10,12 +10,13 @@ use super::{ErasureCode, Stripe, trailer};
 use crate::buffers;
 use crate::error::FormatError;
 use crate::seal::{SealedChunk, plain_length};
-use crate::tree::{group_count, root_of_groups};
+use crate::tree::{GroupHash, GroupHasher, group_count, root_of_groups};
 
 /// A shard to send or store. A data shard shares the memory of its chunk.
 #[derive(Clone)]
 pub struct Shard {
     id: ChunkId,
+    groups: Vec<GroupHash>,
     /// Without the zeros behind a short last frame.
     rows: Bytes,
     trailer: Bytes,
@@ -23,14 +24,26 @@ pub struct Shard {
 
 impl Shard {
     pub(super) fn new(rows: Bytes, trailer: Bytes) -> Self {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&rows).update(padding(&rows)).update(&trailer);
-        Self { id: ChunkId(*hasher.finalize().as_bytes()), rows, trailer }
+        let mut hasher = GroupHasher::new();
+        hasher.update(&rows);
+        hasher.update(padding(&rows));
+        Self::of_hashed_rows(hasher, rows, trailer)
+    }
+
+    fn of_hashed_rows(mut hasher: GroupHasher, rows: Bytes, trailer: Bytes) -> Self {
+        hasher.update(&trailer);
+        let (id, groups) = hasher.finish();
+        Self { id, groups, rows, trailer }
     }
 
     /// BLAKE3 of all its bytes: its chunk id, for a chunk server.
     pub fn id(&self) -> ChunkId {
         self.id
+    }
+
+    /// The values of its groups, with which a node stores it without hashing it again.
+    pub fn groups(&self) -> &[GroupHash] {
+        &self.groups
     }
 
     /// Its bytes, in order. No part is empty.
@@ -46,6 +59,9 @@ fn padding(rows: &[u8]) -> &'static [u8] {
 
 /// Encodes and hashes row by row, so that each row comes from memory once. Without `keep_parity`, only the ids of the parity
 /// shards are right.
+///
+/// The whole frames of shard 0 are not hashed: they have the same offsets as in the chunk, and so the same group values. BLAKE3
+/// mixes the offset into each block, so other shards share nothing with the chunk.
 fn encode(
     chunk: &SealedChunk,
     code: ErasureCode,
@@ -64,15 +80,20 @@ fn encode(
     let rows = stripe.row_count(k);
     let capacity = row_bytes(if keep_parity { rows } else { 1 });
     let mut parity: Vec<BytesMut> = (k..code.shards()).map(|_| buffers::take(capacity)).collect();
-    let mut hashers = vec![blake3::Hasher::new(); code.shards()];
+    let shared_rows = data[0].len() / FRAME_BYTES;
+    let longest = stripe.shard_length(k)?;
+    let mut hashers = Vec::with_capacity(code.shards());
+    hashers.push(GroupHasher::behind(&chunk.groups[..shared_rows], longest));
+    hashers.resize_with(code.shards(), || GroupHasher::with_length(longest));
     let indices: Vec<usize> = (0..code.shards()).collect();
     let compute = prepare(code, &indices[..k], &indices[k..]);
     for row in 0..rows {
         let within = |shard: &Bytes| row_bytes(row).min(shard.len())..row_bytes(row + 1).min(shard.len());
         let sources: Vec<(usize, &[u8])> =
             data.iter().map(|shard| &shard[within(shard)]).enumerate().collect();
-        for (index, frame) in &sources {
-            hashers[*index].update(frame).update(padding(frame));
+        for (index, frame) in sources.iter().skip(usize::from((row as usize) < shared_rows)) {
+            hashers[*index].update(frame);
+            hashers[*index].update(padding(frame));
         }
         let start = if keep_parity { row_bytes(row) } else { 0 };
         let mut targets = Vec::with_capacity(parity.len());
@@ -87,9 +108,8 @@ fn encode(
     }
     let tail = &chunk.bytes[stripe.plain_length() as usize..];
     let all = data.into_iter().chain(parity.into_iter().map(BytesMut::freeze));
-    let shards = all.zip(&mut hashers).enumerate().map(|(index, (rows, hasher))| {
-        let trailer = trailer::encode(&stripe, index, &chunk.groups, tail);
-        Shard { id: ChunkId(*hasher.update(&trailer).finalize().as_bytes()), rows, trailer }
+    let shards = all.zip(hashers).enumerate().map(|(index, (rows, hasher))| {
+        Shard::of_hashed_rows(hasher, rows, trailer::encode(&stripe, index, &chunk.groups, tail))
     });
     Ok((stripe, shards.collect()))
 }
@@ -102,7 +122,7 @@ pub struct ShardSet {
 
 impl ShardSet {
     /// Takes memory for the parity and the trailers. The chunk is not hashed again, so it must come from sealing or from
-    /// [`SealedChunk::verify`]: bytes that have rotted would become shards with valid ids.
+    /// [`SealedChunk::verify`]: bytes that have rotted could become shards with valid ids.
     pub fn split(chunk: &SealedChunk, code: ErasureCode) -> Result<Self, FormatError> {
         let (stripe, shards) = encode(chunk, code, true)?;
         Ok(Self { stripe, shards })

@@ -49,7 +49,11 @@ impl StoredStripe {
         let set = ShardSet::split(&chunk, code).unwrap();
         assert_eq!(ShardSet::ids_of(&chunk, code).unwrap(), (set.stripe(), set.ids().collect::<Vec<_>>()));
         // As a put does: the length is a sealed length, and the bytes hash to the id.
-        let store = |shard: &Shard| SealedChunk::verify(&shard.id(), bytes_of(shard).into()).unwrap();
+        let store = |shard: &Shard| {
+            let stored = SealedChunk::verify(&shard.id(), bytes_of(shard).into()).unwrap();
+            assert_eq!(stored.groups, shard.groups());
+            stored
+        };
         Self { plain, secret, chunk, stripe: set.stripe(), shards: set.shards().iter().map(store).collect() }
     }
 
