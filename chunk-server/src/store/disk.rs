@@ -5,7 +5,7 @@
 //! `sync_dir` has. Anything else may survive or not, in any order.
 
 use std::fs::{File, OpenOptions};
-use std::io;
+use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
@@ -55,6 +55,10 @@ pub trait DiskFile: Send + Sync {
     }
     /// May take fewer bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
+    /// The same from several slices, of which the first is not empty.
+    fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
+        self.write_at(&slices[0], offset)
+    }
     /// A second handle, whose writes bypass the page cache and fail with `InvalidInput` unless offset, length and memory are
     /// aligned. They are durable after `sync`, like any others. Fails with `Unsupported` where the file system cannot do that.
     fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
@@ -110,12 +114,23 @@ pub fn read_exact_direct(file: &dyn DiskFile, buffer: &mut [u8], offset: u64) ->
 }
 
 /// Writes all of `bytes`, over short writes.
-pub fn write_all_at(file: &dyn DiskFile, mut bytes: &[u8], mut offset: u64) -> io::Result<()> {
-    while !bytes.is_empty() {
-        match file.write_at(bytes, offset) {
+pub fn write_all_at(file: &dyn DiskFile, bytes: &[u8], offset: u64) -> io::Result<()> {
+    write_all_vectored_at(file, &mut [IoSlice::new(bytes)], offset)
+}
+
+/// Writes all of `slices`, one behind the other, over short writes.
+pub fn write_all_vectored_at(
+    file: &dyn DiskFile,
+    mut slices: &mut [IoSlice<'_>],
+    mut offset: u64,
+) -> io::Result<()> {
+    // Drops empty slices at the front.
+    IoSlice::advance_slices(&mut slices, 0);
+    while !slices.is_empty() {
+        match file.write_vectored_at(slices, offset) {
             Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
             Ok(count) => {
-                bytes = &bytes[count..];
+                IoSlice::advance_slices(&mut slices, count);
                 offset += count as u64;
             }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -264,6 +279,13 @@ impl DiskFile for FsFile {
         FileExt::write_at(&self.0, bytes, offset)
     }
 
+    fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
+        match slices {
+            [only] => self.write_at(only, offset),
+            _ => Ok(rustix::io::pwritev(&self.0, slices, offset)?),
+        }
+    }
+
     fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
         Ok(Arc::new(Self(super::direct_io::reopen(&self.0, OpenOptions::new().write(true))?)))
     }
@@ -314,6 +336,19 @@ impl DiskFile for FsFile {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn more_slices_than_one_call_takes_are_written_in_order() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = FsDisk::open(folder.path()).unwrap().create("a").unwrap();
+        let bytes: Vec<u8> = (0..9000).map(|at| (at % 251) as u8).collect();
+        let mut slices: Vec<_> =
+            bytes.chunks(3).flat_map(|piece| [&piece[..0], piece]).map(IoSlice::new).collect();
+        write_all_vectored_at(file.as_ref(), &mut slices, 5).unwrap();
+        let mut read = vec![0; bytes.len()];
+        read_exact_at(file.as_ref(), &mut read, 5).unwrap();
+        assert!(read == bytes);
+    }
 
     #[test]
     fn links_pipes_and_taken_names_are_refused() {

@@ -26,6 +26,7 @@ pub mod suite;
 use bytes::Bytes;
 pub use dfs_types::ChunkKey;
 use dfs_types::{DfsError, ErrorCode, Position};
+pub(crate) use read_buffers::MAX_READ_BYTES;
 
 /// The stores that a data directory can be formatted with.
 #[derive(
@@ -175,6 +176,11 @@ pub trait ChunkStore: Send + Sync {
 pub trait ChunkWriter: Send {
     /// Appends. `OutOfRange` if there are more bytes than were announced to `begin`.
     fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError>;
+
+    /// Appends all of them. A store may do that with one system call.
+    fn write_batch(&mut self, batch: &[Bytes]) -> Result<(), StoreError> {
+        batch.iter().try_for_each(|slice| self.write(slice))
+    }
 
     /// Makes the chunk visible, once bytes and epoch are durable; `groups` are the chaining values of
     /// its 64 KiB groups and must add up to the chunk id (`Mismatch`). The caller has hashed the bytes

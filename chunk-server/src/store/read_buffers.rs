@@ -3,10 +3,10 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use dfs_types::limits::INGEST_BATCH_BYTES;
+use dfs_types::limits::{FRAME_BYTES, INGEST_BATCH_BYTES};
 
-/// What a get reads at once.
-const BUFFER_BYTES: usize = INGEST_BATCH_BYTES;
+/// The most that a get reads at once: a batch, and with the last one the tags or the trailer behind it.
+pub(crate) const MAX_READ_BYTES: usize = INGEST_BATCH_BYTES + FRAME_BYTES;
 /// Buffers that are kept while nobody uses them.
 const MOST_SPARE: usize = 8;
 
@@ -28,11 +28,11 @@ impl ReadBuffers {
     /// Memory for so many bytes. What an earlier read left there has to be written over.
     pub fn take(&self, length: usize) -> ReadBuffer {
         // A shorter read would hold on to much more than it needs.
-        if !(BUFFER_BYTES / 2..=BUFFER_BYTES).contains(&length) {
+        if !(INGEST_BATCH_BYTES / 2..=MAX_READ_BYTES).contains(&length) {
             return ReadBuffer { bytes: vec![0; length].into(), length, home: None };
         }
         let spare = self.spare().pop();
-        let bytes = spare.unwrap_or_else(|| vec![0; BUFFER_BYTES].into());
+        let bytes = spare.unwrap_or_else(|| vec![0; MAX_READ_BYTES].into());
         ReadBuffer { bytes, length, home: Some(self.clone()) }
     }
 
@@ -71,14 +71,14 @@ mod tests {
     #[test]
     fn long_buffers_are_used_again_and_few_are_kept() {
         let buffers = ReadBuffers::default();
-        let lengths = [BUFFER_BYTES, BUFFER_BYTES - 1, 5, BUFFER_BYTES + 1];
+        let lengths = [MAX_READ_BYTES, MAX_READ_BYTES - 1, 5, MAX_READ_BYTES + 1];
         for length in lengths {
             let mut buffer = buffers.take(length);
             buffer.all_mut().fill(7);
             assert!(buffer.as_ref() == vec![7; length]);
         }
         assert_eq!(buffers.spare().len(), 1);
-        let many: Vec<_> = (0..2 * MOST_SPARE).map(|_| buffers.take(BUFFER_BYTES)).collect();
+        let many: Vec<_> = (0..2 * MOST_SPARE).map(|_| buffers.take(MAX_READ_BYTES)).collect();
         assert!(buffers.spare().is_empty());
         drop(many);
         assert_eq!(buffers.spare().len(), MOST_SPARE);

@@ -42,8 +42,9 @@ type Check = fn(&dyn ChunkStore);
 
 /// All checks over stores that `make` makes.
 pub fn run(make: &dyn Fn() -> Arc<dyn ChunkStore>) {
-    let checks: [(&str, Check); 8] = [
+    let checks: [(&str, Check); 9] = [
         ("what is put is read", put_and_read),
+        ("a batch is its slices", batches),
         ("wrong chunks are refused", wrong_chunks),
         ("epochs only rise", epochs),
         ("deletes", deletes),
@@ -85,6 +86,20 @@ fn put_and_read(store: &dyn ChunkStore) {
     let first = scrub(store, None, 1).unwrap();
     assert_eq!(first.chunks, 1);
     assert_eq!(scrub(store, first.next.as_ref(), u64::MAX).unwrap().chunks, 4);
+}
+
+fn batches(store: &dyn ChunkStore) {
+    let sample = Sample::new(1, 200_000);
+    let slices: Vec<_> = sample.bytes.chunks(30_000).map(bytes::Bytes::copy_from_slice).collect();
+    let mut long = store.begin(&sample.key, 199_999, Position(1)).unwrap();
+    assert!(matches!(long.write_batch(&slices), Err(StoreError::OutOfRange(_))));
+    drop(long);
+    let mut writer = store.begin(&sample.key, 200_000, Position(1)).unwrap();
+    for batch in [&slices[..0], &slices[..1], &slices[1..]] {
+        writer.write_batch(batch).unwrap();
+    }
+    writer.finish(&sample.groups).unwrap();
+    assert_eq!(verify(store, &sample.key), Ok(Verdict::Good));
 }
 
 fn wrong_chunks(store: &dyn ChunkStore) {

@@ -199,6 +199,13 @@ impl ChunkWriter for WatchedWriter {
         self.shared.heard(result)
     }
 
+    fn write_batch(&mut self, batch: &[Bytes]) -> Result<(), StoreError> {
+        self.shared.open()?;
+        let _pending = self.shared.stalls.begin();
+        let result = self.inner.write_batch(batch);
+        self.shared.heard(result)
+    }
+
     fn finish(self: Box<Self>, groups: &[[u8; 32]]) -> Result<ChunkMeta, StoreError> {
         self.shared.open()?;
         let _pending = self.shared.stalls.begin();

@@ -17,6 +17,8 @@ use crate::store::{ChunkKey, ChunkMeta};
 
 const VERSION: u8 = 1;
 const KEY_BYTES: usize = 1 + 16 + 32;
+/// Without older segments.
+const CHUNK_ROW_BYTES: usize = 2 + 4 * 4 + 3 * 8;
 
 /// Where a chunk is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -45,7 +47,8 @@ impl ChunkRow {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION, u8::from(self.quarantined)];
+        let mut out = Vec::with_capacity(CHUNK_ROW_BYTES + 4 * self.older_segments.len());
+        out.extend([VERSION, u8::from(self.quarantined)]);
         out.extend(self.place.segment.to_be_bytes());
         out.extend(self.place.offset.to_be_bytes());
         out.extend(self.sealed_length.to_be_bytes());
@@ -116,11 +119,11 @@ pub fn add_segment(older_segments: &mut Vec<u32>, segment: u32) {
 }
 
 pub fn chunk_row_key(key: &ChunkKey) -> Vec<u8> {
-    row_key(b'c', key)
+    row_key(b'c', key).to_vec()
 }
 
 pub fn tombstone_row_key(key: &ChunkKey) -> Vec<u8> {
-    row_key(b't', key)
+    row_key(b't', key).to_vec()
 }
 
 pub fn sealed_row_key(segment: u32) -> Vec<u8> {
@@ -172,18 +175,17 @@ pub fn key_of_row(row: &[u8]) -> Result<ChunkKey, IndexError> {
 }
 
 pub fn chunk_row(index: &dyn Index, key: &ChunkKey) -> Result<Option<ChunkRow>, IndexError> {
-    index.get(&chunk_row_key(key))?.map(|value| ChunkRow::decode(&value)).transpose()
+    index.get(&row_key(b'c', key))?.map(|value| ChunkRow::decode(&value)).transpose()
 }
 
 pub fn tombstone_row(index: &dyn Index, key: &ChunkKey) -> Result<Option<TombstoneRow>, IndexError> {
-    index.get(&tombstone_row_key(key))?.map(|value| TombstoneRow::decode(&value)).transpose()
+    index.get(&row_key(b't', key))?.map(|value| TombstoneRow::decode(&value)).transpose()
 }
 
-fn row_key(kind: u8, key: &ChunkKey) -> Vec<u8> {
-    let mut out = Vec::with_capacity(KEY_BYTES);
-    out.push(kind);
-    out.extend(key.realm.as_bytes());
-    out.extend(key.chunk.as_bytes());
+fn row_key(kind: u8, key: &ChunkKey) -> [u8; KEY_BYTES] {
+    let mut out = [kind; KEY_BYTES];
+    out[1..17].copy_from_slice(key.realm.as_bytes());
+    out[17..].copy_from_slice(key.chunk.as_bytes());
     out
 }
 

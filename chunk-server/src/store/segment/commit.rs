@@ -4,10 +4,12 @@
 //! Crash promise: a call is answered `Ok` only after all segments with its records were synced. The index is written between
 //! the two, so a row proves that its record is durable.
 
-use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 
 use super::Core;
 use super::state::{Effect, Guard, Pending, Phase, State};
+use crate::store::disk::DiskFile;
 use crate::store::index::{IndexBatch, IndexError};
 use crate::store::{ChunkKey, StoreError};
 use crate::telemetry;
@@ -51,18 +53,21 @@ impl Core {
         state.leading = true;
         let round = std::mem::take(&mut state.pending);
         telemetry::group_committed(round.len());
-        let mut files = BTreeMap::new();
+        let mut files: Vec<(u32, Arc<dyn DiskFile>, u64, io::Result<()>)> = Vec::new();
         for id in round.iter().flat_map(|pending| &pending.segments) {
-            let segment = state.segment(*id);
-            let file = segment.file.clone().expect("an unsealed segment's file is open");
-            files.insert(*id, (file, segment.next_sequence - 1));
+            if let Err(at) = files.binary_search_by_key(id, |(id, ..)| *id) {
+                let segment = state.segment(*id);
+                let file = segment.file.clone().expect("an unsealed segment's file is open");
+                files.insert(at, (*id, file, segment.next_sequence - 1, Ok(())));
+            }
         }
         drop(state);
-        let synced: Vec<_> =
-            files.into_iter().map(|(id, (file, covers))| (id, covers, file.sync())).collect();
+        for (_, file, _, result) in &mut files {
+            *result = file.sync();
+        }
 
         let mut state = self.lock();
-        for (id, covers, result) in synced {
+        for (id, _, covers, result) in files {
             match result {
                 Ok(()) if state.segment(id).phase != Phase::Poisoned => {
                     let segment = state.segment(id);
@@ -73,33 +78,35 @@ impl Core {
                 Err(error) => self.poison(&mut state, id, &error),
             }
         }
-        let durable = self.drop_failed(&mut state, round);
+        let mut durable = self.drop_failed(&mut state, round);
         let mut batch = IndexBatch::default();
-        for pending in &durable {
-            batch.rows.extend(pending.effect.batch.rows.iter().cloned());
+        for pending in &mut durable {
+            batch.rows.append(&mut pending.effect.batch.rows);
         }
         drop(state);
         let written = self.index.write(&batch, false);
 
         let mut state = self.lock();
         let result = self.indexed(&mut state, &durable, written);
-        self.answer(&mut state, durable, &result);
         state.leading = false;
-        self.changed.notify_all();
+        // This also wakes the leader of the next round.
+        self.answer(&mut state, durable, &result);
         self.seal_quiet(state)
     }
 
     /// Answers the changes whose segment failed. Gives the others, which are durable now.
-    fn drop_failed(&self, state: &mut State, round: Vec<Pending>) -> Vec<Pending> {
+    fn drop_failed(&self, state: &mut State, mut round: Vec<Pending>) -> Vec<Pending> {
         let failed = |id: &u32| state.segments[id].phase == Phase::Poisoned;
-        let (lost, durable): (Vec<_>, Vec<_>) =
-            round.into_iter().partition(|pending| pending.segments.iter().any(failed));
+        let lost: Vec<_> = round.extract_if(.., |pending| pending.segments.iter().any(failed)).collect();
+        if lost.is_empty() {
+            return round;
+        }
         if lost.iter().any(|pending| !pending.segments.iter().all(failed)) {
             // One half of the change will count after a restart. Nothing that contradicts it may be confirmed now.
             state.break_down("a change over two segments failed in one of them".to_owned());
         }
         self.answer(state, lost, &Err(StoreError::Io("the segment failed before its fsync".to_owned())));
-        durable
+        round
     }
 
     /// The rows of these changes were written, or not. Gives the answer to them.
@@ -136,7 +143,7 @@ impl Core {
             state.busy.remove(&pending.key);
             state.results.insert(pending.ticket, result.clone());
         }
-        self.changed.notify_all();
+        self.wake_waiters(state);
     }
 }
 

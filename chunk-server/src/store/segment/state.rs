@@ -171,6 +171,8 @@ pub struct State {
     pub leading: bool,
     pub results: BTreeMap<u64, Result<(), StoreError>>,
     pub last_ticket: u64,
+    /// Threads in [`Core::wait`].
+    waiters: u32,
     /// Why no change is taken any more.
     pub broken: Option<String>,
     /// The disk refused the last attempt to begin a segment, although it had room.
@@ -289,8 +291,18 @@ impl Core {
         self.state.lock().expect("no one panics while holding the store's state")
     }
 
-    pub fn wait<'a>(&'a self, state: Guard<'a>) -> Guard<'a> {
-        self.changed.wait(state).expect("no one panics while holding the store's state")
+    pub fn wait<'a>(&'a self, mut state: Guard<'a>) -> Guard<'a> {
+        state.waiters += 1;
+        let mut state = self.changed.wait(state).expect("no one panics while holding the store's state");
+        state.waiters -= 1;
+        state
+    }
+
+    /// A notification is a system call also if nobody waits.
+    pub fn wake_waiters(&self, state: &State) {
+        if state.waiters > 0 {
+            self.changed.notify_all();
+        }
     }
 
     /// Waits until nothing else is on its way for this chunk, and holds it.
@@ -307,7 +319,7 @@ impl Core {
     /// Lets go of a chunk that no commit took over.
     pub fn let_go(&self, state: &mut State, key: &ChunkKey) {
         state.busy.remove(key);
-        self.changed.notify_all();
+        self.wake_waiters(state);
     }
 }
 

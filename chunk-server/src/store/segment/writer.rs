@@ -3,8 +3,10 @@
 //! back.
 
 use std::cell::Cell;
+use std::io::IoSlice;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use chunk_format::record::{
     RECORD_HEADER_BYTES, RecordHeader, RecordKind, RecordPlace, Trailer, data_extent_bytes, groups_offset,
     trailer_offset,
@@ -18,7 +20,7 @@ use super::change::touched;
 use super::direct::DirectWriter;
 use super::room::{Mark, Purpose};
 use super::state::{Effect, Phase, State};
-use crate::store::disk::{DiskFile, write_all_at};
+use crate::store::disk::{DiskFile, write_all_at, write_all_vectored_at};
 use crate::store::index::rows::{self, ChunkRow, add_segment};
 use crate::store::{ChunkKey, ChunkMeta, ChunkWriter, StoreError};
 
@@ -102,8 +104,12 @@ impl Extent {
 
     /// Writes sealed bytes at their place. No lock is held.
     pub fn write(&self, offset: u64, bytes: &[u8]) -> Result<(), StoreError> {
+        self.write_vectored(offset, &mut [IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&self, offset: u64, slices: &mut [IoSlice<'_>]) -> Result<(), StoreError> {
         let at = self.place.offset + RECORD_HEADER_BYTES as u64 + offset;
-        write_all_at(self.file.as_ref(), bytes, at).map_err(|error| self.failed(&error))
+        write_all_vectored_at(self.file.as_ref(), slices, at).map_err(|error| self.failed(&error))
     }
 
     pub fn write_groups(&self, groups: &[[u8; 32]]) -> Result<(), StoreError> {
@@ -144,6 +150,31 @@ impl Drop for Extent {
 }
 
 impl Writer {
+    fn append(&mut self, slices: &mut [IoSlice<'_>]) -> Result<(), StoreError> {
+        let sealed_length = self.extent.header.sealed_length;
+        let length: u64 = slices.iter().map(|slice| slice.len() as u64).sum();
+        if length > sealed_length - self.written {
+            return Err(StoreError::OutOfRange(format!("more than the {sealed_length} bytes announced")));
+        }
+        if let Some(error) = &self.failed {
+            return Err(error.clone());
+        }
+        let written = match &mut self.direct {
+            Some(direct) => slices
+                .iter()
+                .try_for_each(|slice| direct.write(slice))
+                .map_err(|error| self.extent.failed(&error)),
+            None => self.extent.write_vectored(self.written, slices),
+        };
+        written.inspect_err(|error| self.failed = Some(error.clone()))?;
+        self.written += length;
+        if self.written == sealed_length {
+            // Another chunk can have the buffer while this one waits for the fsync.
+            self.direct = None;
+        }
+        Ok(())
+    }
+
     fn complete(&self, state: &mut State, groups: &[[u8; 32]]) -> Result<Step, StoreError> {
         let Extent { core, place, header, .. } = &self.extent;
         let old = rows::chunk_row(core.index.as_ref(), &self.key)?;
@@ -198,24 +229,14 @@ impl Writer {
 
 impl ChunkWriter for Writer {
     fn write(&mut self, bytes: &[u8]) -> Result<(), StoreError> {
-        let sealed_length = self.extent.header.sealed_length;
-        if bytes.len() as u64 > sealed_length - self.written {
-            return Err(StoreError::OutOfRange(format!("more than the {sealed_length} bytes announced")));
+        self.append(&mut [IoSlice::new(bytes)])
+    }
+
+    fn write_batch(&mut self, batch: &[Bytes]) -> Result<(), StoreError> {
+        match batch {
+            [only] => self.write(only),
+            _ => self.append(&mut batch.iter().map(|slice| IoSlice::new(slice)).collect::<Vec<_>>()),
         }
-        if let Some(error) = &self.failed {
-            return Err(error.clone());
-        }
-        let written = match &mut self.direct {
-            Some(direct) => direct.write(bytes).map_err(|error| self.extent.failed(&error)),
-            None => self.extent.write(self.written, bytes),
-        };
-        written.inspect_err(|error| self.failed = Some(error.clone()))?;
-        self.written += bytes.len() as u64;
-        if self.written == sealed_length {
-            // Another chunk can have the buffer while this one waits for the fsync.
-            self.direct = None;
-        }
-        Ok(())
     }
 
     fn finish(self: Box<Self>, groups: &[[u8; 32]]) -> Result<ChunkMeta, StoreError> {
