@@ -12,6 +12,7 @@ use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::cluster_client::ClusterClient;
 use dfs_types::limits::{DATA_MESSAGE_BYTES, MAX_ADDRESS_BYTES};
 use dfs_types::{DfsError, ErrorCode, NodeId};
+use futures::FutureExt as _;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -54,11 +55,11 @@ impl PeerNode {
                 ),
             ));
         }
-        Ok(Self { id: NodeId::new(node.node_id.clone())?, address: node.address.clone() })
+        Ok(Self { id: node.node_id.parse()?, address: node.address.clone() })
     }
 
     pub fn named(&self) -> NodeAddress {
-        NodeAddress { node_id: self.id.to_string(), address: self.address.clone() }
+        NodeAddress { node_id: self.id.as_str().to_owned(), address: self.address.clone() }
     }
 }
 
@@ -150,20 +151,22 @@ fn expect_node(node: &PeerNode) -> Expect {
     Expect::server(Role::ChunkServer, node.id.clone())
 }
 
-/// Awaits `call` for at most `limit`; `what` names it in the error.
+/// Awaits `call` for at most `limit` from now; `what` names it in the error. Not an `async fn`, whose future would hold `call`
+/// twice.
 ///
 /// # Errors
 /// `timeout` when the time is over, else the call's.
-pub async fn within<T>(
+pub fn within<T>(
     limit: Duration,
-    what: &str,
+    what: &'static str,
     call: impl Future<Output = Result<T, DfsError>>,
-) -> Result<T, DfsError> {
-    match tokio::time::timeout(limit, call).await {
-        Ok(result) => result,
-        Err(_) => Err(DfsError::new(
-            ErrorCode::Timeout,
-            format!("{what} did not finish within {} ms", limit.as_millis()),
-        )),
-    }
+) -> impl Future<Output = Result<T, DfsError>> {
+    tokio::time::timeout(limit, call).map(move |ended| {
+        ended.unwrap_or_else(|_| {
+            Err(DfsError::new(
+                ErrorCode::Timeout,
+                format!("{what} did not finish within {} ms", limit.as_millis()),
+            ))
+        })
+    })
 }

@@ -167,19 +167,30 @@ pub static TRAFFIC: LazyLock<TrafficMeter> = LazyLock::new(TrafficMeter::default
 
 /// Counts one call when it ends, with its outcome: `ok` or the error's code.
 pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<ErrorCode>) {
-    let outcome = error.map_or("ok", ErrorCode::as_str);
-    counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => outcome).increment(1);
-    if error.is_none() {
-        counter!("fs_chunk_bytes_total", "call" => call.as_str()).increment(bytes);
+    // Labels that are all literals take no allocation.
+    match (call, error) {
+        (Call::Put, None) => {
+            counter!("fs_chunk_calls_total", "call" => "put", "outcome" => "ok").increment(1);
+            counter!("fs_chunk_bytes_total", "call" => "put").increment(bytes);
+            TRAFFIC.received(bytes);
+        }
+        (Call::Get, None) => {
+            counter!("fs_chunk_calls_total", "call" => "get", "outcome" => "ok").increment(1);
+            counter!("fs_chunk_bytes_total", "call" => "get").increment(bytes);
+            TRAFFIC.sent(bytes);
+        }
+        (_, None) => {
+            counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => "ok").increment(1);
+            counter!("fs_chunk_bytes_total", "call" => call.as_str()).increment(bytes);
+        }
+        (_, Some(code)) => {
+            counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => code.as_str())
+                .increment(1);
+        }
     }
     let took = started.elapsed();
     if matches!(call, Call::Put | Call::Get) {
         TRAFFIC.request(error.map_or(200, ErrorCode::http_status), took);
-    }
-    match (call, error) {
-        (Call::Put, None) => TRAFFIC.received(bytes),
-        (Call::Get, None) => TRAFFIC.sent(bytes),
-        _ => {}
     }
     match call {
         Call::Put => histogram!("fs_upload_duration_seconds").record(took),

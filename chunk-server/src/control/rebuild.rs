@@ -28,13 +28,20 @@ pub(super) async fn rebuild(
             let (stripe, shards) = gather(data, sources, &order.target).await?;
             let (index, id) = (sources.make_shard, order.target.key.chunk);
             let decoding = move || {
-                Ok::<Vec<_>, DfsError>(match index {
-                    Some(index) => stripe.rebuild_shard(index as usize, &id, &shards)?.parts().collect(),
-                    None => vec![stripe.rebuild_chunk(&shards)?.bytes],
+                Ok::<(Vec<_>, _), DfsError>(match index {
+                    Some(index) => {
+                        let shard = stripe.rebuild_shard(index as usize, &id, &shards)?;
+                        (shard.parts().collect(), shard.groups().to_vec())
+                    }
+                    None => {
+                        let chunk = stripe.rebuild_chunk(&shards)?;
+                        (vec![chunk.bytes], chunk.groups)
+                    }
                 })
             };
-            let parts = data.pool.run(decoding).await?;
-            data.ingest_all(order.target.clone(), parts.into_iter()).await?;
+            let (parts, groups) = data.pool.run(decoding).await?;
+            let target = order.target.clone();
+            data.pool.run(move || target.store_hashed(&parts, &groups)).await?;
             tracing::info!(chunk = %order.target.key, shard = index, bytes = request.sealed_length, "rebuilt");
         }
         order.answer(data)

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use dfs_proto::put::{FIRST_ANSWER, Over};
 use dfs_proto::status::from_status;
-use dfs_proto::v1::{PutFailure, PutRequest, PutResponse, TransferKind, put_request::Part};
+use dfs_proto::v1::{PutFailure, PutHeader, PutRequest, PutResponse, TransferKind, put_request::Part};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::StreamExt as _;
 use server_kit::request_id;
@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
+use transport::MultiplexedChannel;
 
 use super::FORWARD_QUEUE_MESSAGES;
 use super::order::{NextNode, stream_deadline};
@@ -44,16 +45,41 @@ pub struct Forwarded {
 }
 
 impl Forward {
-    /// Starts the call to the next node.
+    /// Starts the call to the next node. The bytes follow with [`Self::send`].
     pub fn start(peers: &Peers, next: NextNode) -> Self {
-        let sealed_length = next.header.sealed_length;
         let (queue, slices) = mpsc::channel(FORWARD_QUEUE_MESSAGES);
-        let (stall, behind, node) = (next.stall(), next.behind.clone(), next.node.clone());
-        let call = tokio::spawn(request_id::carry(put(peers.clone(), next, slices, sealed_length)));
+        Self::spawn(peers, next, Some(queue), |channel, header| put_streamed(channel, header, slices))
+    }
+
+    /// The same for a chunk that is one message.
+    pub fn of_whole(peers: &Peers, next: NextNode, bytes: Bytes) -> Self {
+        Self::spawn(peers, next, None, |channel, header| put_whole(channel, header, bytes))
+    }
+
+    fn spawn<F>(
+        peers: &Peers,
+        next: NextNode,
+        queue: Option<mpsc::Sender<Bytes>>,
+        put: impl FnOnce(Over<MultiplexedChannel>, PutHeader) -> F,
+    ) -> Self
+    where
+        F: Future<Output = Result<PutResponse, DfsError>> + Send + 'static,
+    {
+        let stall = next.stall();
+        let NextNode { node, header, behind } = next;
+        let sealed_length = header.sealed_length;
+        let (call, failed) = match peers.multiplexed(&node) {
+            Ok(channel) => {
+                // Only a chunk that is not small asks first.
+                let call = put(Over(channel.for_call(!header.ask_first)), header);
+                (Some(AbortOnDropHandle::new(tokio::spawn(request_id::carry(call)))), None)
+            }
+            Err(error) => (None, Some(error)),
+        };
         Self {
-            queue: Some(queue),
-            call: Some(AbortOnDropHandle::new(call)),
-            failed: None,
+            queue,
+            call,
+            failed,
             stall,
             node,
             behind,
@@ -169,15 +195,24 @@ fn message_for_caller(error: &DfsError, node: &NodeId) -> String {
     }
 }
 
-async fn put(
-    peers: Peers,
-    next: NextNode,
-    mut slices: mpsc::Receiver<Bytes>,
-    sealed_length: u64,
+async fn put_whole(
+    channel: Over<MultiplexedChannel>,
+    header: PutHeader,
+    bytes: Bytes,
 ) -> Result<PutResponse, DfsError> {
-    // Only a chunk that is not small asks first.
-    let channel = Over(peers.multiplexed(&next.node)?.for_call(!next.header.ask_first));
-    let header = next.header;
+    let messages = [Part::Header(header), Part::Data(bytes)].map(|part| PutRequest { part: Some(part) });
+    let mut request = tonic::Request::new(futures::stream::iter(messages));
+    request_id::propagate(request.metadata_mut().as_mut());
+    let answer = dfs_proto::put::put(channel, request, std::future::pending(), || {}).await;
+    answer.map_err(|status| from_status(&status))
+}
+
+async fn put_streamed(
+    channel: Over<MultiplexedChannel>,
+    header: PutHeader,
+    mut slices: mpsc::Receiver<Bytes>,
+) -> Result<PutResponse, DfsError> {
+    let limit = stream_deadline(header.sealed_length);
     let go = CancellationToken::new();
     if !header.ask_first {
         go.cancel();
@@ -193,8 +228,7 @@ async fn put(
         }
     };
     let messages = messages.take_until(ended);
-    let what = format!("forwarding to node {}", next.node.id);
-    within(stream_deadline(sealed_length), &what, async {
+    within(limit, "forwarding to the next node", async {
         let mut request = tonic::Request::new(messages);
         request_id::propagate(request.metadata_mut().as_mut());
         let too_late = tokio::time::sleep(FIRST_ANSWER);

@@ -30,7 +30,7 @@ const QUEUE_MESSAGES: usize = 4;
 
 type Item = Result<GetResponse, tonic::Status>;
 
-/// A get that was checked and planned. Only a short one has been read.
+/// A get that was checked and planned. Of a good copy, the first bytes have been read.
 struct Planned {
     header: GetHeader,
     bytes: ChunkBytes,
@@ -48,8 +48,11 @@ impl DataPlane {
     ) -> Result<impl Stream<Item = Item> + use<>, DfsError> {
         let started = Instant::now();
         let request_id = request_id_or(&request.request_id, server_kit::request_id::current());
-        let span = tracing::info_span!("get", %request_id, chunk = tracing::field::Empty);
-        let mut planned = match self.plan_get(extensions, request).instrument(span.clone()).await {
+        let key = ChunkKey::from_slices(&request.realm_id, &request.chunk_id);
+        let span =
+            tracing::info_span!("get", %request_id, chunk = key.as_ref().ok().map(tracing::field::display));
+        let planning = async { self.plan_get(extensions, key?, request).await };
+        let mut planned = match planning.instrument(span.clone()).await {
             Ok(planned) => planned,
             Err(error) => {
                 telemetry::call_finished(Call::Get, started, 0, Some(error.code));
@@ -58,9 +61,10 @@ impl DataPlane {
             }
         };
         let (caller, untaken) = (Caller::of(extensions), planned.untaken.clone());
-        if let Some(pieces) = planned.bytes.take_if_read() {
+        if planned.bytes.is_read() {
             // Nothing can fail any more, and the whole response leaves with its head.
-            let data = pieces.into_iter().map(|piece| Part::Data(untaken.count(piece)));
+            let slices = std::iter::from_fn(|| planned.bytes.next_in_memory(DATA_MESSAGE_BYTES));
+            let data = slices.map(|slice| Part::Data(untaken.count(slice)));
             let parts = std::iter::once(Part::Header(planned.header)).chain(data);
             let items: Vec<Item> = parts.map(|part| Ok(GetResponse { part: Some(part) })).collect();
             telemetry::call_finished(Call::Get, started, planned.length, None);
@@ -104,9 +108,12 @@ impl DataPlane {
         }
     }
 
-    async fn plan_get(&self, extensions: &Extensions, request: GetRequest) -> Result<Planned, DfsError> {
-        let key = ChunkKey::from_slices(&request.realm_id, &request.chunk_id)?;
-        tracing::Span::current().record("chunk", tracing::field::display(&key));
+    async fn plan_get(
+        &self,
+        extensions: &Extensions,
+        key: ChunkKey,
+        request: GetRequest,
+    ) -> Result<Planned, DfsError> {
         let store = self.node.store()?;
         let grant = self.grants.admit_get(&request.grant, key.realm, key.chunk)?;
         transport::admit_user(extensions, grant.principal);
@@ -141,10 +148,8 @@ impl DataPlane {
             let ranges = sent.map(|groups| byte_range(meta.sealed_length, &groups));
             let length: u64 = ranges.iter().map(|range| range.end - range.start).sum();
             let mut bytes = ChunkBytes::of_ranges(reading, pool, key, ranges);
-            if length <= DATA_MESSAGE_BYTES as u64 {
-                // A second turn on the pool would cost more than reading so little.
-                bytes.read_all()?;
-            }
+            // This saves a turn on the pool.
+            bytes.read_first()?;
             Ok((header, bytes, length))
         });
         let (header, bytes, length) = planned.await.inspect_err(|error| self.note_fault(key, error))?;

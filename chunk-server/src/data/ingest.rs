@@ -1,5 +1,5 @@
 //! Takes the bytes of one chunk into the store. They are hashed and written in batches while the next batch arrives. Puts
-//! and copies both use this.
+//! and copies both use this. A chunk that is in memory as a whole needs only its [`Target`].
 //!
 //! Crash promise: the chunk is not there before [`Ingest::finish`] has answered. If this is dropped before, nothing is
 //! left.
@@ -7,14 +7,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chunk_format::tree::GroupHasher;
+use chunk_format::tree::{GROUP_BYTES, GroupHash, GroupHasher};
 use dfs_types::limits::INGEST_BATCH_BYTES;
 use dfs_types::{DfsError, ErrorCode, Position};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::blocking::BlockingPool;
-use crate::store::{ChunkKey, ChunkStore, ChunkWriter};
+use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt as _, ChunkWriter};
 use crate::telemetry;
 
 /// The writing end of one chunk. Holds at most two batches: one being written, one arriving.
@@ -36,6 +36,42 @@ pub struct Target {
     pub epoch: Position,
 }
 
+/// These block, so they run on the pool.
+impl Target {
+    /// Raises the epoch of the chunk, if the store has a good copy. False: its bytes are needed.
+    pub fn touch_if_held(&self) -> Result<bool, DfsError> {
+        match self.store.get(&self.key)? {
+            // If the length is another one, the header is wrong.
+            Some(meta) if !meta.quarantined && meta.sealed_length == self.sealed_length => {
+                Ok(self.store.touch(&self.key, self.epoch)?)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Makes the chunk durable, if these bytes hash to its id.
+    pub fn store(&self, bytes: Bytes) -> Result<(), DfsError> {
+        let mut engine = Engine::begin(self)?;
+        engine.take(&[bytes])?;
+        engine.finish(self)
+    }
+
+    /// Makes the chunk durable without hashing it. This process must have computed `groups` from these very bytes. The store
+    /// checks that they make the id.
+    pub fn store_hashed(&self, parts: &[Bytes], groups: &[GroupHash]) -> Result<(), DfsError> {
+        let mut writer = self.store.begin(&self.key, self.sealed_length, self.epoch)?;
+        writer.write_batch(parts)?;
+        commit(writer, groups)
+    }
+}
+
+fn commit(writer: Box<dyn ChunkWriter>, groups: &[GroupHash]) -> Result<(), DfsError> {
+    let started = Instant::now();
+    writer.finish(groups)?;
+    telemetry::sync_finished(started.elapsed());
+    Ok(())
+}
+
 struct Engine {
     writer: Box<dyn ChunkWriter>,
     hasher: GroupHasher,
@@ -51,9 +87,8 @@ impl Engine {
     fn take(&mut self, batch: &[Bytes]) -> Result<(), DfsError> {
         for slice in batch {
             self.hasher.update(slice);
-            self.writer.write(slice)?;
         }
-        Ok(())
+        Ok(self.writer.write_batch(batch)?)
     }
 
     /// Makes the chunk durable, if its bytes hash to its id.
@@ -65,10 +100,7 @@ impl Engine {
                 format!("the bytes sent for chunk {} do not hash to it", target.key.chunk),
             ));
         }
-        let started = Instant::now();
-        self.writer.finish(&groups)?;
-        telemetry::sync_finished(started.elapsed());
-        Ok(())
+        commit(self.writer, &groups)
     }
 }
 
@@ -88,7 +120,9 @@ impl Ingest {
         }
         self.batch_bytes += slice.len();
         self.batch.push(slice);
-        if self.batch_bytes < INGEST_BATCH_BYTES {
+        // Most chunks are whole batches and a few tags, which go along with the last one.
+        let is_last = self.target.sealed_length - self.received <= GROUP_BYTES;
+        if self.batch_bytes < INGEST_BATCH_BYTES || is_last {
             return Ok(());
         }
         let engine = self.written().await?;

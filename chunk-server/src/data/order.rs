@@ -69,7 +69,7 @@ impl NextNode {
 impl PutOrder {
     /// # Errors
     /// `invalid_argument` for a malformed field, `limit_exceeded` for too many nodes.
-    pub fn parse(header: PutHeader, own: &NodeId) -> Result<Self, DfsError> {
+    pub fn parse(mut header: PutHeader, own: &NodeId) -> Result<Self, DfsError> {
         let key = ChunkKey::from_slices(&header.realm_id, &header.chunk_id)?;
         check_sealed_length(header.sealed_length)?;
         if header.forward.len() > MAX_FORWARD_NODES {
@@ -82,20 +82,20 @@ impl PutOrder {
             ));
         }
         let request_id = request_id_or(&header.request_id, server_kit::request_id::current());
-        let next = next_node(&header, &request_id, own)?;
+        let next = next_node(&mut header, &request_id, own)?;
         let PutHeader { sealed_length, grant, ask_first, stripe, .. } = header;
         Ok(Self { key, sealed_length, grant, request_id, ask_first, next, stripe })
     }
 }
 
 fn next_node(
-    header: &PutHeader,
+    header: &mut PutHeader,
     request_id: &RequestIdText,
     own: &NodeId,
 ) -> Result<Option<NextNode>, DfsError> {
-    let Some((first, rest)) = header.forward.split_first() else { return Ok(None) };
-    let mut behind = Vec::with_capacity(header.forward.len());
-    for ForwardTo { node, .. } in &header.forward {
+    let mut forward = std::mem::take(&mut header.forward);
+    let (mut first, mut behind) = (None, Vec::with_capacity(forward.len()));
+    for ForwardTo { node, .. } in &forward {
         let node = PeerNode::parse(node.as_ref())?;
         if node.id == *own || behind.contains(&node.id) {
             return Err(DfsError::new(
@@ -103,19 +103,24 @@ fn next_node(
                 format!("node {} is in the list of nodes twice", node.id),
             ));
         }
-        behind.push(node.id);
+        match first {
+            Some(_) => behind.push(node.id),
+            None => behind.push(first.insert(node).id.clone()),
+        }
     }
+    let Some(node) = first else { return Ok(None) };
+    let grant = forward.remove(0).grant;
     let onward = PutHeader {
         realm_id: header.realm_id.clone(),
         chunk_id: header.chunk_id.clone(),
         sealed_length: header.sealed_length,
-        grant: first.grant.clone(),
-        forward: rest.to_vec(),
-        request_id: request_id.to_string(),
+        grant,
+        forward,
+        request_id: request_id.as_str().to_owned(),
         ask_first: asks_first(header.sealed_length),
         stripe: None,
     };
-    Ok(Some(NextNode { node: PeerNode::parse(first.node.as_ref())?, header: onward, behind }))
+    Ok(Some(NextNode { node, header: onward, behind }))
 }
 
 /// A chunk that fits into one message is sent right behind its header, because asking first would take longer.
@@ -142,7 +147,10 @@ pub fn stream_deadline(bytes: u64) -> Duration {
 
 /// The request id in a message if it is valid, else that of the call.
 pub fn request_id_or(text: &str, call: Option<RequestIdText>) -> RequestIdText {
-    RequestIdText::parse(text).or(call).unwrap_or_else(RequestIdText::generate)
+    match call {
+        Some(call) if call.as_str() == text => call,
+        call => RequestIdText::parse(text).or(call).unwrap_or_else(RequestIdText::generate),
+    }
 }
 
 #[cfg(test)]

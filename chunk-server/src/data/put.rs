@@ -14,8 +14,8 @@ use dfs_proto::take::PutMessages;
 use dfs_proto::v1::{PutHeader, PutRequest, PutResponse, put_request::Part};
 use dfs_types::limits::DATA_MESSAGE_BYTES;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use futures::StreamExt as _;
 use futures::stream::BoxStream;
+use futures::{FutureExt as _, StreamExt as _};
 use server_kit::request_id;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -24,11 +24,10 @@ use tracing::Instrument;
 
 use super::forward::{Forward, Forwarded};
 use super::ingest::{Ingest, Target};
-use super::order::{PutOrder, stream_deadline};
+use super::order::{NextNode, PutOrder, stream_deadline};
 use super::reading::ChunkBytes;
 use super::{DataPlane, IDLE, log_refusal, recalled};
 use crate::peers::within;
-use crate::store::{ChunkStoreExt, StoreError};
 use crate::telemetry::{self, Call};
 
 impl DataPlane {
@@ -39,7 +38,7 @@ impl DataPlane {
         extensions: Extensions,
         stream: PutMessages,
     ) -> Result<BoxStream<'static, Result<PutResponse, Status>>, DfsError> {
-        let mut stream = Messages { stream, early: None };
+        let mut stream = Messages { stream, early: None, behind_early: None };
         let order = PutOrder::parse(stream.header().await?, &self.node.id)?;
         let (admitted, wanted) = oneshot::channel();
         if !order.ask_first {
@@ -69,7 +68,7 @@ impl DataPlane {
 
     async fn take_put(
         &self,
-        order: PutOrder,
+        mut order: PutOrder,
         extensions: Extensions,
         stream: Messages,
         admitted: oneshot::Sender<()>,
@@ -77,7 +76,8 @@ impl DataPlane {
         let started = Instant::now();
         let span = tracing::info_span!("put", request_id = %order.request_id, chunk = %order.key);
         let limit = stream_deadline(order.sealed_length);
-        let result = within(limit, "the put", self.put(&order, &extensions, stream, admitted))
+        let next = order.next.take();
+        let result = within(limit, "the put", self.put(&order, next, &extensions, stream, admitted))
             .instrument(span.clone())
             .await;
         telemetry::call_finished(
@@ -110,55 +110,81 @@ impl DataPlane {
     async fn put(
         &self,
         order: &PutOrder,
+        next: Option<NextNode>,
         extensions: &Extensions,
         mut stream: Messages,
         admitted: oneshot::Sender<()>,
     ) -> Result<PutResponse, DfsError> {
         if let Some(stripe) = &order.stripe {
-            return self.put_stripe(order, stripe, extensions, stream, admitted).await;
+            // Boxed, so that the future of every other put is smaller.
+            return Box::pin(self.put_stripe(order, stripe, extensions, stream, admitted)).await;
         }
         let store = self.node.store()?;
         let PutOrder { key, sealed_length, .. } = *order;
         let grant = self.grants.admit_put(&order.grant, key.realm, key.chunk, sealed_length)?;
         transport::admit_user(extensions, grant.principal);
-        let epoch = grant.epoch;
         // Shards of a conversion come with a grant of the cluster itself.
         let _stream = (grant.principal != PrincipalId::default()).then(|| self.node.serves_user());
 
-        let touched = store.clone();
-        let touch_held = move || match touched.get(&key)? {
-            Some(meta) if !meta.quarantined => {
-                // If the length is another one, the header is wrong.
-                Ok(meta.sealed_length == sealed_length && touched.touch(&key, epoch)?)
-            }
-            _ => Ok::<_, StoreError>(false),
-        };
-        let behind = order.next.as_ref().map_or(0, |next| next.behind.len());
-        let ready = async {
-            let memory = self.reserve_memory(grant.principal, sealed_length, behind).await?;
-            Ok::<_, DfsError>((self.pool.run(touch_held).await?, memory))
-        };
+        let behind = next.as_ref().map_or(0, |next| next.behind.len());
+        let reserving = self.reserve_memory(grant.principal, sealed_length, behind);
         let early = || self.count_early(grant.principal, sealed_length);
-        let (held, memory) = unless_crowded(ready, &mut stream, early).await?;
-        let forward = order.next.clone().map(|next| Forward::start(&self.peers, next));
+        let memory = unless_crowded(reserving, &mut stream, early).await?;
+        let target = Target { store, key, sealed_length, epoch: grant.epoch };
         let moving = async {
-            if held {
-                // The next nodes get the stored copy, so the caller need not send the bytes.
-                drop(stream);
-                let bytes = ChunkBytes::new(store, self.pool.clone(), key, 0..sealed_length);
-                return Ok(self.forward_held(forward, bytes).await);
+            match stream.take_if_whole(sealed_length) {
+                Some(bytes) => self.put_whole(target, next, bytes).await,
+                None => Box::pin(self.put_streamed(target, next, stream, admitted)).await,
             }
-            // This fails if the caller did not ask, because then nobody listens.
-            let _ = admitted.send(());
-            let target = Target { store, key, sealed_length, epoch };
-            self.receive(stream, Ingest::new(self.pool.clone(), target), forward).await
         };
-        let forwarded = tokio::select! {
+        let (held, forwarded) = tokio::select! {
             biased;
-            forwarded = moving => forwarded?,
+            moved = moving => moved?,
             () = memory.recalled() => return Err(recalled()),
         };
         self.answer(order, &grant, held, forwarded)
+    }
+
+    /// A chunk that came with its header. Nothing is saved by looking for it first, so it goes on at once, and the store is
+    /// asked in one turn on the pool. Says whether the store had it.
+    async fn put_whole(
+        &self,
+        target: Target,
+        next: Option<NextNode>,
+        bytes: Bytes,
+    ) -> Result<(bool, Forwarded), DfsError> {
+        let forward = next.map(|next| Forward::of_whole(&self.peers, next, bytes.clone()));
+        let storing = move || {
+            let held = target.touch_if_held()?;
+            if !held {
+                target.store(bytes)?;
+            }
+            Ok::<_, DfsError>(held)
+        };
+        let held = self.pool.run(storing).await?;
+        Ok((held, outcome(forward).await))
+    }
+
+    /// A chunk whose bytes are still to come. Says whether the store had it.
+    async fn put_streamed(
+        &self,
+        target: Target,
+        next: Option<NextNode>,
+        stream: Messages,
+        admitted: oneshot::Sender<()>,
+    ) -> Result<(bool, Forwarded), DfsError> {
+        let touched = target.clone();
+        let held = self.pool.run(move || touched.touch_if_held()).await?;
+        let forward = next.map(|next| Forward::start(&self.peers, next));
+        if held {
+            // The next nodes get the stored copy, so the caller need not send the bytes.
+            drop(stream);
+            let bytes = ChunkBytes::new(target.store, self.pool.clone(), target.key, 0..target.sealed_length);
+            return Ok((true, self.forward_held(forward, bytes).await));
+        }
+        // This fails if the caller did not ask, because then nobody listens.
+        let _ = admitted.send(());
+        Ok((false, self.receive(stream, Ingest::new(self.pool.clone(), target), forward).await?))
     }
 
     /// Receives the bytes, and sends each slice to the next node before it is stored here. An error drops `forward`, which
@@ -179,16 +205,7 @@ impl DataPlane {
             next.end();
         }
         ingest.finish().await?;
-        // From now on the next node has to answer in time. Before, this node was not done either.
-        match forward {
-            Some(next) => {
-                let done = Instant::now();
-                let forwarded = next.outcome().await;
-                telemetry::forwarded(done.elapsed());
-                Ok(forwarded)
-            }
-            None => Ok(Forwarded::default()),
-        }
+        Ok(outcome(forward).await)
     }
 
     async fn forward_held(&self, forward: Option<Forward>, mut bytes: ChunkBytes) -> Forwarded {
@@ -220,10 +237,19 @@ impl DataPlane {
     ) -> Result<PutResponse, DfsError> {
         let key = order.key;
         let own = self.node.receipt(key.realm, grant.scope, grant.epoch, key.chunk, order.sealed_length)?;
-        let mut receipts = vec![Bytes::from(own)];
-        receipts.extend(forwarded.receipts);
-        Ok(PutResponse { receipts, failures: forwarded.failures, already_had, witness: Bytes::new() })
+        let Forwarded { mut receipts, failures } = forwarded;
+        receipts.insert(0, own.into());
+        Ok(PutResponse { receipts, failures, already_had, witness: Bytes::new() })
     }
+}
+
+/// Call this when the chunk is durable here. From then on the next node has to answer in time.
+async fn outcome(forward: Option<Forward>) -> Forwarded {
+    let Some(next) = forward else { return Forwarded::default() };
+    let done = Instant::now();
+    let forwarded = next.outcome().await;
+    telemetry::forwarded(done.elapsed());
+    forwarded
 }
 
 /// Waits until a put is `ready` for its bytes. If they come before, HTTP/2 keeps them. Few may wait like that, and
@@ -248,6 +274,7 @@ pub(super) struct Messages {
     stream: PutMessages,
     /// What came before it was wanted: a message, the end, or an error.
     early: Option<Result<Option<PutRequest>, Status>>,
+    behind_early: Option<Result<Option<PutRequest>, Status>>,
 }
 
 impl Messages {
@@ -271,6 +298,19 @@ impl Messages {
         }
     }
 
+    /// All bytes of the chunk, if they are one message, and it and the end of the stream are here. Otherwise nothing is taken.
+    fn take_if_whole(&mut self, sealed_length: u64) -> Option<Bytes> {
+        if self.early.is_none() {
+            self.early = self.stream.message().now_or_never();
+        }
+        let Some(Ok(Some(PutRequest { part: Some(Part::Data(bytes)) }))) = &self.early else { return None };
+        if bytes.len() as u64 != sealed_length {
+            return None;
+        }
+        self.behind_early = self.stream.message().now_or_never();
+        matches!(self.behind_early, Some(Ok(None))).then(|| bytes.clone())
+    }
+
     pub(super) async fn slice(&mut self) -> Result<Option<Bytes>, DfsError> {
         match self.next().await? {
             None => Ok(None),
@@ -285,7 +325,7 @@ impl Messages {
     }
 
     async fn next(&mut self) -> Result<Option<Part>, DfsError> {
-        let message = match self.early.take() {
+        let message = match self.early.take().or_else(|| self.behind_early.take()) {
             Some(message) => message,
             None => {
                 let waited = async { Ok(self.stream.message().await) };
@@ -299,6 +339,46 @@ impl Messages {
                 Err(DfsError::new(ErrorCode::InvalidArgument, "a message of the put is empty"))
             }
             Err(status) => Err(from_status(&status).context("the put ended early")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::stream::{iter, pending};
+
+    use super::*;
+
+    /// A put behind its header: these messages are here, and then its end, or nothing more.
+    fn arrived(slices: &[&[u8]], ends: bool) -> Messages {
+        let encoded = |slice: &&[u8]| {
+            let length = slice.len() as u8;
+            Ok::<_, Status>([&[0, 0, 0, 0, length + 2, 0x12, length][..], *slice].concat())
+        };
+        let frames =
+            iter(slices.iter().map(encoded).collect::<Vec<_>>()).chain(pending().take(usize::from(!ends)));
+        let body = tonic::body::Body::new(axum::body::Body::from_stream(frames));
+        Messages { stream: PutMessages::new(body), early: None, behind_early: None }
+    }
+
+    #[tokio::test]
+    async fn a_chunk_is_whole_only_with_its_length_and_the_end_of_the_stream() {
+        assert_eq!(arrived(&[b"abc"], true).take_if_whole(3).unwrap(), "abc");
+        let others: [(&[&[u8]], bool); 6] = [
+            (&[], true),
+            (&[], false),
+            (&[b"abc"], false),
+            (&[b"abc", b"more"], true),
+            (&[b"ab", b"c"], true),
+            (&[b"abcd"], true),
+        ];
+        for (slices, ends) in others {
+            let mut stream = arrived(slices, ends);
+            assert_eq!(stream.take_if_whole(3), None, "{slices:?}");
+            for slice in slices {
+                assert_eq!(stream.slice().await.unwrap().unwrap(), *slice, "a message was lost");
+            }
+            assert_eq!(stream.slice().now_or_never(), ends.then_some(Ok(None)));
         }
     }
 }

@@ -10,14 +10,14 @@ use dfs_types::DfsError;
 use dfs_types::limits::INGEST_BATCH_BYTES;
 
 use crate::blocking::BlockingPool;
-use crate::store::{ChunkKey, ChunkStore, StoreError};
+use crate::store::{ChunkKey, ChunkStore, MAX_READ_BYTES, StoreError};
 
-/// Bytes of one chunk, in order. Holds one piece of at most a batch, unless [`Self::read_all`] was called.
+/// Bytes of one chunk, in order. Holds at most [`MAX_READ_BYTES`].
 pub struct ChunkBytes {
     store: Arc<dyn ChunkStore>,
     pool: BlockingPool,
     key: ChunkKey,
-    /// Ranges yet to be read, not empty, ascending.
+    /// Ranges yet to be read: not empty, ascending, and with gaps between them.
     ranges: VecDeque<Range<u64>>,
     /// What was read and not given out yet.
     pieces: VecDeque<Bytes>,
@@ -36,8 +36,14 @@ impl ChunkBytes {
         key: ChunkKey,
         ranges: impl IntoIterator<Item = Range<u64>>,
     ) -> Self {
-        let ranges = ranges.into_iter().filter(|range| !range.is_empty()).collect();
-        Self { store, pool, key, ranges, pieces: VecDeque::new(), quarantined: false }
+        let mut joined: VecDeque<Range<u64>> = VecDeque::new();
+        for range in ranges.into_iter().filter(|range| !range.is_empty()) {
+            match joined.back_mut() {
+                Some(last) if last.end == range.start => last.end = range.end,
+                _ => joined.push_back(range),
+            }
+        }
+        Self { store, pool, key, ranges: joined, pieces: VecDeque::new(), quarantined: false }
     }
 
     /// Groups of a copy that is bad. Those that cannot be read are zeros, because the reader checks each of them.
@@ -58,52 +64,72 @@ impl ChunkBytes {
         self.key
     }
 
-    /// Reads all ranges of a good copy now. This blocks, so it is for a caller that is on the pool already.
+    /// Reads as much of a good copy as this may hold. It blocks, so it is for a caller that is on the pool already.
     ///
     /// # Errors
     /// Those of the store.
-    pub fn read_all(&mut self) -> Result<(), StoreError> {
-        for range in self.ranges.drain(..) {
-            self.pieces.push_back(self.store.read(
-                &self.key,
-                range.start,
-                (range.end - range.start) as usize,
-            )?);
+    pub fn read_first(&mut self) -> Result<(), StoreError> {
+        let mut room = MAX_READ_BYTES;
+        while let Some((offset, length)) = self.next_read().filter(|(_, length)| *length <= room) {
+            let piece = self.store.read(&self.key, offset, length)?;
+            self.add(piece, length);
+            room -= length;
         }
         Ok(())
     }
 
-    /// The rest, if all of it has been read.
-    pub fn take_if_read(&mut self) -> Option<VecDeque<Bytes>> {
-        self.ranges.is_empty().then(|| std::mem::take(&mut self.pieces))
+    /// Whether [`Self::next_in_memory`] gives all that is left.
+    pub fn is_read(&self) -> bool {
+        self.ranges.is_empty()
     }
 
-    /// The next bytes, at most `most`; none at the end. A piece never spans two ranges.
+    /// The next bytes, at most `most`; none at the end.
     ///
     /// # Errors
     /// Those of the store. The chunk cannot be read further after an error.
     pub async fn next(&mut self, most: usize) -> Result<Option<Bytes>, DfsError> {
         if self.pieces.is_empty() {
-            let Some(range) = self.ranges.front_mut() else { return Ok(None) };
-            let most = if self.quarantined { GROUP_BYTES } else { INGEST_BATCH_BYTES as u64 };
-            let length = (range.end - range.start).min(most);
-            let (store, key, offset, quarantined) =
-                (self.store.clone(), self.key, range.start, self.quarantined);
-            let read = move || match store.read(&key, offset, length as usize) {
+            let Some((offset, length)) = self.next_read() else { return Ok(None) };
+            let (store, key, quarantined) = (self.store.clone(), self.key, self.quarantined);
+            let read = move || match store.read(&key, offset, length) {
                 Err(StoreError::Io(_) | StoreError::Damaged(_)) if quarantined => {
-                    Ok(Bytes::from(vec![0; length as usize]))
+                    Ok(Bytes::from(vec![0; length]))
                 }
                 result => result,
             };
-            self.pieces.push_back(self.pool.run(read).await?);
-            range.start += length;
-            if range.is_empty() {
-                self.ranges.pop_front();
-            }
+            let piece = self.pool.run(read).await?;
+            self.add(piece, length);
         }
-        Ok(match self.pieces.front_mut() {
+        Ok(self.next_in_memory(most))
+    }
+
+    /// The next of the bytes that were read, at most `most`.
+    pub fn next_in_memory(&mut self, most: usize) -> Option<Bytes> {
+        match self.pieces.front_mut() {
             Some(piece) if piece.len() > most => Some(piece.split_to(most)),
             _ => self.pieces.pop_front(),
-        })
+        }
+    }
+
+    /// Offset and length. Most chunks are whole batches and a few tags, which are not worth a read of their own.
+    fn next_read(&self) -> Option<(u64, usize)> {
+        let range = self.ranges.front()?;
+        let left = (range.end - range.start) as usize;
+        let length = if self.quarantined {
+            left.min(GROUP_BYTES as usize)
+        } else if left <= MAX_READ_BYTES {
+            left
+        } else {
+            INGEST_BATCH_BYTES
+        };
+        Some((range.start, length))
+    }
+
+    fn add(&mut self, piece: Bytes, length: usize) {
+        self.pieces.push_back(piece);
+        self.ranges[0].start += length as u64;
+        if self.ranges[0].is_empty() {
+            self.ranges.pop_front();
+        }
     }
 }

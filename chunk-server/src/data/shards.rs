@@ -16,7 +16,7 @@ use tokio::sync::oneshot;
 use tonic::Extensions;
 
 use super::forward::{Forward, Forwarded};
-use super::ingest::{Ingest, Target};
+use super::ingest::Target;
 use super::order::{NextNode, PutOrder};
 use super::put::{Messages, unless_crowded};
 use super::{DataPlane, recalled};
@@ -140,22 +140,12 @@ impl DataPlane {
         let sealed_length = next.header.sealed_length;
         let grant = self.grants.admit_put(&next.header.grant, key.realm, key.chunk, sealed_length)?;
         let target = Target { store: self.node.store()?, key, sealed_length, epoch: grant.epoch };
-        self.ingest_all(target, slices(shard)).await?;
+        let shard = shard.clone();
+        self.pool
+            .run(move || target.store_hashed(&shard.parts().collect::<Vec<_>>(), shard.groups()))
+            .await?;
         let receipt = self.node.receipt(key.realm, grant.scope, grant.epoch, key.chunk, sealed_length)?;
         Ok(Forwarded { receipts: vec![receipt.into()], failures: Vec::new() })
-    }
-
-    /// Stores bytes that are in memory, if they hash to their id.
-    pub(crate) async fn ingest_all(
-        &self,
-        target: Target,
-        parts: impl Iterator<Item = Bytes> + Send,
-    ) -> Result<(), DfsError> {
-        let mut ingest = Ingest::new(self.pool.clone(), target);
-        for part in parts {
-            ingest.push(part).await?;
-        }
-        ingest.finish().await
     }
 
     /// Memory for an order of the leader.

@@ -14,7 +14,9 @@ use crate::store::ChunkStoreExt;
 async fn a_whole_chunk_comes_back_as_it_was_put() {
     let cluster = TestCluster::start().await;
     let n1 = cluster.node("n1").await;
-    for (length, tag) in [(1, 1), (65_536, 2), (262_000, 4), (262_144, 5), (2_500_000, 3)] {
+    // The last ones end just behind a batch: within a group of it, or not.
+    let lengths = [1, 65_536, 262_000, 262_144, 2_500_000, 1 << 20, 17 << 16, 2 << 20];
+    for (tag, length) in (1..).zip(lengths) {
         let chunk = chunk(length, tag);
         cluster.put(&[&n1], &chunk, 5).await;
         let (header, bytes) = cluster.get(&n1, cluster.get_grant(&n1, &chunk), &chunk, 0, 0).await.unwrap();
