@@ -11,10 +11,10 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use axum::middleware::from_fn_with_state;
 use dfs_proto::v1::chunk_control_server::ChunkControlServer;
 use dfs_types::limits::{MAX_GRPC_MESSAGE_BYTES, TLS_BATCH_BYTES};
 use dfs_types::{Clock, DfsError, ErrorCode, Incarnation, NodeId, OsEntropy, SystemClock};
+use server_kit::middleware::from_fn_with_state;
 use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown, Workers};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -50,6 +50,7 @@ mod reopening;
 mod socket;
 mod writable;
 
+use first_message::FirstMessages;
 use keeper::Keeper;
 
 /// The health component that waits for the index.
@@ -306,19 +307,18 @@ fn router(
         .max_encoding_message_size(MAX_GRPC_MESSAGE_BYTES);
     let control = Routes::from(axum::Router::new()).add_service(control).into_axum_router();
     let echo = Routes::from(axum::Router::new()).add_service(EchoService::server()).into_axum_router();
-    let open = Routes::new(GrpcHealth::service(health.clone(), SERVICES))
-        .into_axum_router()
-        .merge(data_routes::routes(data));
+    let open = Routes::new(GrpcHealth::service(health.clone(), SERVICES)).into_axum_router();
+    let first_messages = FirstMessages::default();
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
-    Ok(admission::for_anybody(open)
+    Ok(admission::for_anybody(first_messages.clone(), open)
         .merge(admission::for_role(Role::MetadataServer, control))
         .merge(admission::for_role(Role::ChunkServer, echo))
         .merge(health.routes())
         .merge(http::metrics_for_servers())
         .merge(http::reflection_for_servers(SERVICES))
         .layer(from_fn_with_state(refusals, admission::count_refusals))
-        .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
-        .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))
+        .merge(data_routes::routes(data, first_messages))
+        .layer(from_fn_with_state(methods, server_kit::observe::middleware)))
 }
 
 async fn stopping(shutdown: Shutdown, health: Health, node: Arc<Node>) {

@@ -1,45 +1,99 @@
 //! The routes of the calls `Put` and `Get`. tonic serves all others, but it would copy the bytes of chunks into buffers of its own
 //! (`proto/src/take.rs`, `proto/src/give.rs`).
+//!
+//! They read their first message and count their refusals themselves, which saves them the layers of `admission.rs`.
+
+use std::convert::Infallible;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use axum::Router;
-use axum::body::{Body, to_bytes};
-use axum::extract::{Request, State};
-use axum::handler::Handler as _;
+use axum::body::Body;
+use axum::extract::Request;
 use axum::response::Response;
+use dfs_proto::status::to_status;
 use dfs_proto::take::PutMessages;
 use dfs_proto::{give, take};
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use tonic::Status;
+use tonic::codegen::Service;
+use transport::Caller;
 
-use super::first_message::{MAX_FIRST_MESSAGE_BYTES, PREFIX_BYTES};
+use super::admission::{address_of, count_refusal};
+use super::first_message::FirstMessages;
 use crate::data::DataPlane;
 
-/// `first_message.rs` lets no more of a get through: a message, and gRPC's prefix.
-const MAX_GET_BYTES: usize = MAX_FIRST_MESSAGE_BYTES + PREFIX_BYTES;
-
 /// As services, because a refusal by a handler gets a `content-length`, and gRPC has none.
-pub(super) fn routes(data: DataPlane) -> Router {
+pub(super) fn routes(data: DataPlane, first_messages: FirstMessages) -> Router {
+    let calls = Arc::new(DataCalls { data, first_messages });
     Router::new()
-        .route_service(dfs_proto::put::PATH, put.with_state(data.clone()))
-        .route_service(dfs_proto::get::PATH, get.with_state(data))
+        .route_service(dfs_proto::put::PATH, DataRoute { calls: Arc::clone(&calls), is_put: true })
+        .route_service(dfs_proto::get::PATH, DataRoute { calls, is_put: false })
 }
 
-async fn put(State(data): State<DataPlane>, request: Request) -> Response {
-    let (head, body) = request.into_parts();
-    match data.answer_put(head.extensions, PutMessages::new(tonic::body::Body::new(body))).await {
-        Ok(messages) => take::answer(messages).map(Body::new),
-        Err(status) => status.into_http(),
+#[derive(Clone)]
+struct DataRoute {
+    calls: Arc<DataCalls>,
+    is_put: bool,
+}
+
+impl Service<Request> for DataRoute {
+    type Response = Response;
+    type Error = Infallible;
+    type Future = BoxFuture<'static, Result<Response, Infallible>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, request: Request) -> Self::Future {
+        let (calls, from) = (Arc::clone(&self.calls), address_of(&request));
+        if self.is_put {
+            Box::pin(async move {
+                let served = calls.put(request).await;
+                Ok(calls.respond(from, served))
+            })
+        } else {
+            Box::pin(async move {
+                let served = calls.get(request).await;
+                Ok(calls.respond(from, served))
+            })
+        }
     }
 }
 
-async fn get(State(data): State<DataPlane>, request: Request) -> Response {
-    let (head, body) = request.into_parts();
-    let served = async {
-        let body = to_bytes(body, MAX_GET_BYTES).await;
-        let message = give::asked(body.map_err(|error| Status::invalid_argument(error.to_string()))?)?;
-        data.answer_get(head.extensions, message).await
-    };
-    match served.await {
-        Ok(messages) => give::answer(messages).map(Body::new),
-        Err(status) => status.into_http(),
+struct DataCalls {
+    data: DataPlane,
+    first_messages: FirstMessages,
+}
+
+impl DataCalls {
+    async fn put(&self, request: Request) -> Result<Response, Status> {
+        let (head, body) = self.with_first_message(request, true).await?.into_parts();
+        let messages = PutMessages::new(tonic::body::Body::new(body));
+        Ok(take::answer(self.data.answer_put(head.extensions, messages).await?).map(Body::new))
+    }
+
+    async fn get(&self, request: Request) -> Result<Response, Status> {
+        let (head, body) = self.with_first_message(request, false).await?.into_parts();
+        // The body is that message alone, in one piece.
+        let message = body.into_data_stream().next().await.and_then(Result::ok).unwrap_or_default();
+        let asked = give::asked(message)?;
+        Ok(give::answer(self.data.answer_get(head.extensions, asked).await?).map(Body::new))
+    }
+
+    async fn with_first_message(&self, request: Request, more: bool) -> Result<Request, Status> {
+        let user = Caller::of(request.extensions()).user();
+        self.first_messages.read(request, more, user).await.map_err(|error| to_status(&error))
+    }
+
+    fn respond(&self, from: Option<IpAddr>, served: Result<Response, Status>) -> Response {
+        served.unwrap_or_else(|status| {
+            let response = status.into_http();
+            count_refusal(&self.data.node.refusals, from, &response);
+            response
+        })
     }
 }

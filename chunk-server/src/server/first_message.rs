@@ -29,7 +29,7 @@ const MAX_PARTIAL_FIRST_MESSAGES: usize = 1024;
 const MAX_CALL_HEADERS_BYTES: usize = 4 * KIB as usize;
 
 /// gRPC puts this before each message: whether it is compressed, and its length.
-pub(super) const PREFIX_BYTES: usize = 5;
+const PREFIX_BYTES: usize = 5;
 
 /// A cheap handle; clones share the places.
 #[derive(Clone)]

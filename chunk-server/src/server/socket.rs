@@ -6,13 +6,14 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::body::Body;
-use axum::middleware::from_fn_with_state;
 use dfs_types::DfsError;
+use server_kit::middleware::from_fn_with_state;
 use server_kit::{GrpcMethods, Shutdown};
 use tokio::task::JoinHandle;
 use tonic::Status;
 use transport::{ServeOptions, TlsListener};
 
+use super::first_message::FirstMessages;
 use super::{admission, data_routes};
 use crate::data::DataPlane;
 use crate::node::refusals::Refusals;
@@ -42,9 +43,9 @@ pub(super) async fn serve(
 fn socket_router(data: DataPlane, refusals: Arc<Refusals>) -> Result<Router, DfsError> {
     let methods = GrpcMethods::new(dfs_proto::DESCRIPTORS)?;
     let other = async || Status::unimplemented("the socket serves only Put and Get").into_http::<Body>();
-    Ok(admission::for_anybody(data_routes::routes(data))
+    Ok(Router::new()
         .fallback(other)
         .layer(from_fn_with_state(refusals, admission::count_refusals))
-        .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
-        .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))
+        .merge(data_routes::routes(data, FirstMessages::default()))
+        .layer(from_fn_with_state(methods, server_kit::observe::middleware)))
 }
