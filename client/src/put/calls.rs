@@ -82,24 +82,24 @@ pub(crate) struct Content {
 
 pub(crate) async fn begin(client: &Client, path: &DfsPath, options: BeginOptions) -> Result<Begun> {
     let inner = &client.inner;
-    let first_plan = options.first.map(|first| {
+    let first_plan = |first: Plaintext| {
         let mut request =
             v1::PlanChunksRequest { exclude_nodes: inner.dials.shunned(), ..Default::default() };
         first.add_to(&mut request, 0);
         request
-    });
-    let request = v1::InitUploadRequest {
-        path: path.to_string(),
+    };
+    let build = |mutation| v1::InitUploadRequest {
+        mutation: Some(mutation),
+        path: path.to_text(),
         size: options.size,
         policy: options.policy.map(Into::into),
         expected_size: options.expected.min(MAX_VERSION_BYTES),
         part_of: options.part_of.map(|whole| whole.to_vec().into()).unwrap_or_default(),
         may_defer: options.may_defer,
         edit: options.edit,
-        first_plan,
+        first_plan: options.first.map(first_plan),
         ..Default::default()
     };
-    let build = |mutation| v1::InitUploadRequest { mutation: Some(mutation), ..request.clone() };
     let _timing = inner.longest.time();
     let answer = through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await?;
     Ok(Begun {

@@ -66,7 +66,7 @@ impl Upload {
             policy: begun.policy,
             compression: begun.compression,
             code: begun.code,
-            planner: Planner::start(client.clone(), begun.upload, begun.deferral.clone(), begun.first),
+            planner: Planner::new(client.clone(), begun.upload, begun.deferral.clone(), begun.first),
             deferral: begun.deferral,
             places_early: false,
             progress,
@@ -236,6 +236,14 @@ pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                 let answer = send(&upload.client, parcel, &deadline, &mut sent).await;
                 upload.progress.add_sent(sent);
                 match answer {
+                    // The usual case needs no list of holders.
+                    Ok(response)
+                        if receipts.is_empty()
+                            && response.failures.is_empty()
+                            && response.receipts.len().min(nodes.len()) >= min_ack =>
+                    {
+                        return Ok(Durability { receipts: response.receipts, stripe: None });
+                    }
                     Ok(response) => {
                         let failed = note_answer(upload, &nodes, response, &mut receipts, &mut holders);
                         let enough = holders.len() >= min_ack;

@@ -199,7 +199,7 @@ impl Client {
         self.pace_inline(content.len()).await;
         let build = |mutation| v1::PutInlineRequest {
             mutation: Some(self.fenced(mutation, options.lease)),
-            path: path.to_string(),
+            path: path.to_text(),
             content: content.clone(),
             if_version: options.if_version,
             content_type: options.content_type.clone(),

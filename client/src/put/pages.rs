@@ -162,7 +162,8 @@ impl Pages {
             let chunks = page.iter().map(page_chunk).collect();
             match call(chunks).await {
                 Err(error) if error.code == ErrorCode::ChunksMissing && round < MAX_ROUNDS => {
-                    self.send_again(&error, &mut page).await?;
+                    // Boxed, because reading, compressing and sending would make the future of every put much larger.
+                    Box::pin(self.send_again(&error, &mut page)).await?;
                 }
                 answer => break answer?,
             }

@@ -1,7 +1,7 @@
 //! Asks the metadata service for secrets of chunks and for places. One call is made at a time. Questions that come
 //! meanwhile wait and go together into the next call. So a slow answer makes fewer and larger calls.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use chunk_format::seal::sealed_length;
@@ -50,19 +50,19 @@ pub(crate) struct FirstPlan {
     pub response: v1::PlanChunksResponse,
 }
 
-/// The planner of an upload. Its task ends when this is dropped.
+/// The planner of an upload. Its task begins with the first question, which a short upload never asks, and ends when this is
+/// dropped.
 pub(crate) struct Planner {
-    asks: mpsc::Sender<Ask>,
+    client: Client,
+    upload: UploadId,
+    deferral: Bytes,
+    asks: OnceLock<mpsc::Sender<Ask>>,
     first: Mutex<Option<FirstPlan>>,
 }
 
 impl Planner {
-    pub fn start(client: Client, upload: UploadId, deferral: Bytes, first: Option<FirstPlan>) -> Self {
-        let (asks, waiting) = mpsc::channel(2 * MAX_PLAN_CHUNKS);
-        let about =
-            v1::PlanChunksRequest { upload_id: upload.to_vec().into(), deferral, ..Default::default() };
-        tokio::spawn(serve(client, about, waiting).in_current_span());
-        Self { asks, first: Mutex::new(first) }
+    pub fn new(client: Client, upload: UploadId, deferral: Bytes, first: Option<FirstPlan>) -> Self {
+        Self { client, upload, deferral, asks: OnceLock::new(), first: Mutex::new(first) }
     }
 
     /// The secret for a plaintext, by its hash.
@@ -74,7 +74,11 @@ impl Planner {
         let first =
             self.first.lock().unwrap_or_else(PoisonError::into_inner).take_if(|first| first.chunk == chunk);
         if let Some(first) = first {
-            return prepared(&Ok(first.response), 0);
+            let v1::PlanChunksResponse { secrets, plans, .. } = first.response;
+            return Ok(Prepared {
+                secret: secret_of(&secrets, 0)?,
+                plan: plans.into_iter().find(|plan| plan.index == 0),
+            });
         }
         let (answer, answered) = oneshot::channel();
         self.ask(Ask::Secret { chunk, answer }).await?;
@@ -97,7 +101,15 @@ impl Planner {
     }
 
     async fn ask(&self, ask: Ask) -> Result<()> {
-        self.asks.send(ask).await.map_err(|_| gone())
+        self.asks.get_or_init(|| self.start()).send(ask).await.map_err(|_| gone())
+    }
+
+    fn start(&self) -> mpsc::Sender<Ask> {
+        let (asks, waiting) = mpsc::channel(2 * MAX_PLAN_CHUNKS);
+        let (upload_id, deferral) = (self.upload.to_vec().into(), self.deferral.clone());
+        let about = v1::PlanChunksRequest { upload_id, deferral, ..Default::default() };
+        tokio::spawn(serve(self.client.clone(), about, waiting).in_current_span());
+        asks
     }
 }
 
@@ -170,10 +182,13 @@ fn is_shortage<T>(response: &Result<T>) -> bool {
 }
 
 fn prepared(response: &Result<v1::PlanChunksResponse>, index: u32) -> Result<Prepared> {
-    let secrets = &response.as_ref().map_err(Clone::clone)?.secrets;
-    let found = secrets.iter().find(|secret| secret.index == index);
-    let secret = found.and_then(|found| Secret::from_slice(&found.secret)).ok_or_else(incomplete)?;
+    let secret = secret_of(&response.as_ref().map_err(Clone::clone)?.secrets, index)?;
     Ok(Prepared { secret, plan: plan_of(response, index).ok() })
+}
+
+fn secret_of(secrets: &[v1::ChunkSecret], index: u32) -> Result<Secret<32>> {
+    let found = secrets.iter().find(|secret| secret.index == index);
+    found.and_then(|found| Secret::from_slice(&found.secret)).ok_or_else(incomplete)
 }
 
 fn plan_of(response: &Result<v1::PlanChunksResponse>, index: u32) -> Result<v1::ChunkPlan> {

@@ -8,9 +8,8 @@ use bytes::Bytes;
 use dfs_proto::put::{FIRST_ANSWER, Over, put};
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
-use dfs_types::ids::hex;
 use dfs_types::limits::{DATA_MESSAGE_BYTES, FORWARD_STALL_MS};
-use dfs_types::{ChunkId, DfsError, Entropy, ErrorCode, OsEntropy};
+use dfs_types::{ChunkId, DfsError, ErrorCode};
 use futures::Stream;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +18,7 @@ use tracing::Instrument;
 use crate::Client;
 use crate::awake::Deadline;
 use crate::meter::Meter;
-use crate::outgoing::outgoing;
+use crate::outgoing::{new_call_id, outgoing};
 
 /// How long a single node may take no byte, or give no answer after the last one. Nodes wait for each other in the same
 /// way, longer if more nodes follow. So we wait in proportion to their number, and the node before the one that hangs
@@ -61,9 +60,10 @@ pub(crate) async fn send(
     let Some((first, behind)) = parcel.nodes.split_first() else {
         return Err(SendError::Node(DfsError::new(ErrorCode::NotEnoughNodes, "the plan names no node")));
     };
-    let address = first.node.clone().unwrap_or_default();
-    let node = client.inner.dials.node_channel(&address).map_err(SendError::Node)?;
-    let request_id = hex(&OsEntropy.array::<16>());
+    let unnamed = v1::NodeAddress::default();
+    let address = first.node.as_ref().unwrap_or(&unnamed);
+    let node = client.inner.dials.node_channel(address).map_err(SendError::Node)?;
+    let request_id = new_call_id();
     let header = v1::PutHeader {
         realm_id: parcel.realm.clone(),
         chunk_id: parcel.id.to_vec().into(),
@@ -76,7 +76,7 @@ pub(crate) async fn send(
         request_id: request_id.clone(),
         // A chunk that fits into one message is sent with its header, because asking first would take longer.
         ask_first: parcel.known || parcel.bytes.len() > DATA_MESSAGE_BYTES,
-        stripe: parcel.stripe.clone(),
+        stripe: parcel.stripe,
     };
     let node = Over(node.for_call(!header.ask_first));
     let meter = Arc::new(Meter::new());
@@ -100,7 +100,7 @@ pub(crate) async fn send(
     let answer = tokio::select! {
         answer = put(node, request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
         () = late(&meter, total, stall, stall) => None,
-        () = client.inner.dials.silent(&address, || meter.idle()) => None,
+        () = client.inner.dials.silent(address, || meter.idle()) => None,
         error = deadline.overrun(|| meter.moving()) => {
             *sent += meter.taken();
             return Err(SendError::Node(error.context(format!("chunk server {}", address.node_id))));
@@ -108,7 +108,7 @@ pub(crate) async fn send(
     };
     let Some(answer) = answer else {
         *sent += meter.taken();
-        client.inner.dials.node_failed(&address, true);
+        client.inner.dials.node_failed(address, true);
         return Err(SendError::Node(DfsError::new(
             ErrorCode::Timeout,
             format!("chunk server {} at {} is late", address.node_id, address.address),
@@ -130,7 +130,7 @@ pub(crate) async fn send(
             if ours && error.code == ErrorCode::Overloaded {
                 return Err(SendError::Busy(error));
             }
-            client.inner.dials.node_failed(&address, !ours);
+            client.inner.dials.node_failed(address, !ours);
             Err(SendError::Node(error.context(format!("chunk server {}", address.node_id))))
         }
     }

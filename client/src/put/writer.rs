@@ -5,6 +5,7 @@
 //! So no bytes are left if the leader asks for a chunk again because all nodes that took it were formatted meanwhile. The
 //! put then fails, and has to be made again, unless the source can be read again (`part.rs`).
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -348,8 +349,10 @@ impl Writer {
         let key = self.upload.customer_key.get();
         // With the hash, the cluster could confirm a guess at the content.
         let content = Content { chunks: self.chunks, size: self.bytes, hash: hash.filter(|_| key.is_none()) };
-        let mut options = options.clone();
-        options.user_metadata.extend(key.map(CustomerKey::metadata));
+        let mut options = Cow::Borrowed(options);
+        if let Some(key) = key {
+            options.to_mut().user_metadata.extend([key.metadata()]);
+        }
         let Upload { client, id, .. } = &*self.upload;
         let done =
             self.pages.finish(|deferred| calls::commit(client, *id, &content, &options, deferred)).await?;
