@@ -3,10 +3,13 @@
 //! The data shards that hold the bytes are asked, and nothing is decoded. For each one that fails or is late, the same rows
 //! of other shards are asked for, until they are enough to decode it. Every result is checked against the chunk id of the
 //! manifest. Only if that fails are the shards hashed one by one, to find the bad one and to report it.
+//!
+//! A gateway that reads a whole chunk takes the shard on its own machine also if that is parity. Decoding a shard costs less
+//! than fetching it over TLS.
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use chunk_format::erasure::{ShardRange, ShardRequest, ShardRows, Stripe};
 use chunk_format::error::FormatError;
 use chunk_format::tree::proof_from_bytes;
@@ -22,6 +25,7 @@ use super::fetch::{Nobody, Wanted, usual_time};
 use super::receive::{Asked, Failed, name_of, receive, report};
 use crate::Client;
 use crate::awake::Deadline;
+use crate::local::{Direction, LocalChoice};
 use crate::meter::Meter;
 use crate::put::blocking;
 
@@ -68,7 +72,7 @@ pub(super) async fn read_stripe(
     if parts.len() == 1 {
         return Ok(parts.remove(0));
     }
-    let mut joined = BytesMut::with_capacity(length as usize);
+    let mut joined = chunk_format::buffers::take(length as usize);
     parts.iter().for_each(|part| joined.extend_from_slice(part));
     Ok(joined.freeze())
 }
@@ -146,9 +150,28 @@ impl<'a> StripeRead<'a> {
         sources.into_iter().map(|(_, request, node)| (request, node)).collect()
     }
 
+    /// Moves a healthy source on this machine to the front, if the goal needs k whole shards anyway.
+    fn prefer_local(
+        &self,
+        goal: &Goal,
+        sources: &mut [(ShardRequest, v1::PlannedNode)],
+    ) -> Option<LocalChoice> {
+        if goal.enough_alone.is_some() {
+            return None;
+        }
+        // Unhealthy ones come last.
+        let healthy = self.places.iter().filter(|place| !place.unhealthy).count();
+        let nodes: Vec<_> = sources.iter().take(healthy).map(|(_, node)| node.clone()).collect();
+        let local =
+            self.client.inner.dials.local_node(&nodes, Direction::Get, goal.requests[0].sent_bytes())?;
+        sources[..=local.index].rotate_right(1);
+        Some(local)
+    }
+
     async fn gather(&self, goal: Goal, open: Opener) -> Result<Bytes, Nobody> {
         let (pace, dials) = (&self.client.inner.pace, &self.client.inner.dials);
         let (mut sources, meter, started) = (self.sources(&goal), Meter::new(), Instant::now());
+        let _local = self.prefer_local(&goal, &mut sources);
         let needed_at_best = if goal.enough_alone.is_some() { 1 } else { goal.needed };
         let expected = goal.requests[0].sent_bytes() * needed_at_best as u64;
         let usual = usual_time(self.client, expected);
