@@ -130,7 +130,9 @@ pub(super) async fn fetch_stored(
         let read = match &chunk.stripe {
             None => race(reading, &wanted, nodes, &patience).await,
             Some(stripe) => {
-                let shards = || read_stripe(&reading.client, &wanted, stripe, (offset, length), &patience);
+                // Boxed, so that the future of every other read is smaller.
+                let shards =
+                    || Box::pin(read_stripe(&reading.client, &wanted, stripe, (offset, length), &patience));
                 match nodes.is_empty() {
                     true => shards().await,
                     false => race(reading, &wanted, nodes, &patience).or_else(|_| shards()).await,
@@ -159,14 +161,9 @@ pub(super) async fn fetch_stored(
 }
 
 /// The nodes in the order of the plan, but those that failed lately come last.
-pub(super) fn preferred(nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::PlannedNode> {
-    let (mut good, mut bad) = (VecDeque::new(), Vec::new());
-    for node in nodes {
-        let name = name_of(&node);
-        if shunned.iter().any(|shunned| shunned == name) { bad.push(node) } else { good.push_back(node) }
-    }
-    good.extend(bad);
-    good
+pub(super) fn preferred(mut nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::PlannedNode> {
+    nodes.sort_by_key(|node| shunned.iter().any(|shunned| shunned == name_of(node)));
+    nodes.into()
 }
 
 /// Asks the nodes until one of them has sent the right bytes. When one is late, the next one is asked as
@@ -246,7 +243,7 @@ async fn ask(reading: &Reading, wanted: &Wanted, planned: v1::PlannedNode, recei
     let started = Instant::now();
     let node = name_of(&planned).to_owned();
     let span = tracing::info_span!("receive", otel.kind = "client", chunk = %wanted.key.chunk, node);
-    let result = receive_and_open(reading, wanted, planned, received).instrument(span).await;
+    let result = receive_and_open(reading, wanted, &node, planned, received).instrument(span).await;
     let result = result.map_err(|failed| {
         let error = failed.error.context(format!("chunk server {node}"));
         tracing::debug!(node, code = %error.code, error = %error.message, "get failed");
@@ -258,10 +255,10 @@ async fn ask(reading: &Reading, wanted: &Wanted, planned: v1::PlannedNode, recei
 async fn receive_and_open(
     reading: &Reading,
     wanted: &Wanted,
+    node: &str,
     planned: v1::PlannedNode,
     received: &Meter,
 ) -> std::result::Result<Bytes, Failed> {
-    let node = name_of(&planned).to_owned();
     let asked = Asked {
         key: wanted.key,
         sealed_length: sealed_length(wanted.size),
@@ -280,7 +277,7 @@ async fn receive_and_open(
     let opened = if is_short { Ok(open()) } else { blocking(open).await };
     match opened {
         Ok(Ok(bytes)) => {
-            reading.client.inner.dials.node_works(&node);
+            reading.client.inner.dials.node_works(node);
             Ok(bytes)
         }
         Ok(Err(error)) => Err(Failed::corrupt(error.into())),

@@ -32,6 +32,7 @@ use dfs_types::{ChunkId, DfsError, ErrorCode, Secret};
 use futures::future::BoxFuture;
 use futures::{Stream, StreamExt};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
@@ -43,7 +44,7 @@ pub use self::possession::ProveOptions;
 pub use self::possession_report::{ChallengeOutcome, ChallengedCopy, NodePossession, PossessionReport};
 use self::sharing::fetch_sharing;
 use self::short::fetch_short;
-use self::window::Windows;
+use self::window::{PinnedVersion, Windows};
 use crate::options::FileRef;
 use crate::put::Memory;
 use crate::{Client, Result};
@@ -111,7 +112,7 @@ impl Stream for ReadStream {
 
 impl Client {
     /// Opens a file for reading; `ReadRange::default()` is all of it. Up to 256 KiB of one chunk are fetched before this
-    /// returns. The stream goes on if the file is overwritten, deleted or renamed, as long as the bucket keeps that version.
+    /// returns, or 1 MiB with [shared memory](Self::with_shared_memory). The stream goes on if the file is overwritten, deleted or renamed, as long as the bucket keeps that version.
     ///
     /// ```no_run
     /// use dfs_client::{Client, ReadRange};
@@ -171,8 +172,9 @@ impl Client {
                 let length = bytes.len() as u64;
                 return Ok(ReadStream { info, length, body: Body::Whole(Some(Ok(bytes))) });
             }
-            first.info = Some(info.clone());
-            let windows = Windows::new(self.clone(), first, start, end);
+            let (pinned, planned) =
+                (PinnedVersion::new(&info, first.read_token), (first.chunks.into(), Instant::now()));
+            let windows = Windows::resume(self.clone(), pinned, first.realm_id, planned, start..end);
             Ok(self.stream_windows(info, windows, customer_key).await)
         })
     }

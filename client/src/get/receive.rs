@@ -8,15 +8,14 @@ use dfs_proto::get::{Piece, get};
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
 use dfs_proto::v1::report_replica_request::Problem;
-use dfs_types::ids::hex;
 use dfs_types::limits::DATA_MESSAGE_BYTES;
-use dfs_types::{ChunkKey, DfsError, Entropy, ErrorCode, OsEntropy};
+use dfs_types::{ChunkKey, DfsError, ErrorCode};
 use tokio::time::timeout;
 use tracing::Instrument;
 
 use crate::Client;
 use crate::meter::Meter;
-use crate::outgoing::outgoing;
+use crate::outgoing::{new_call_id, outgoing};
 
 /// How long a node may send nothing before it counts as failed.
 const STALL: Duration = Duration::from_secs(6);
@@ -102,7 +101,7 @@ async fn get_groups(
     let node = client.inner.dials.node_channel(address).map_err(Refusal::Answered)?;
     let expected = asked.sent_bytes;
     let node = node.for_call(expected <= DATA_MESSAGE_BYTES as u64);
-    let request_id = hex(&OsEntropy.array::<16>());
+    let request_id = new_call_id();
     let request = v1::GetRequest {
         grant,
         realm_id: asked.key.realm.to_vec().into(),

@@ -92,10 +92,13 @@ pub(crate) struct PinnedVersion {
 
 impl PinnedVersion {
     pub fn of(first: &v1::OpenReadResponse) -> Self {
-        let (id, version) =
-            first.info.as_ref().map(|info| (info.file_id.clone(), info.version)).unwrap_or_default();
-        let file = v1::FileSelector { by: Some(v1::file_selector::By::FileId(id)), version: Some(version) };
-        Self { file, token: Arc::new(Mutex::new(first.read_token.clone())) }
+        Self::new(first.info.as_ref().unwrap_or(&v1::FileInfo::default()), first.read_token.clone())
+    }
+
+    pub fn new(info: &v1::FileInfo, read_token: Bytes) -> Self {
+        let by = Some(v1::file_selector::By::FileId(info.file_id.clone()));
+        let file = v1::FileSelector { by, version: Some(info.version) };
+        Self { file, token: Arc::new(Mutex::new(read_token)) }
     }
 
     /// Where the chunks of a range are now, with fresh grants.
@@ -166,7 +169,7 @@ impl Windows {
         let chunk = self.planned.pop_front().ok_or_else(gap)?;
         let part = cut(chunk, self.begin, self.next, self.end, most).ok_or_else(gap)?;
         self.next += part.length;
-        if part.offset + part.length < part.chunk.size {
+        if self.next < self.end && part.offset + part.length < part.chunk.size {
             // The next part is of the same chunk.
             self.planned.push_front(part.chunk.clone());
         }

@@ -28,6 +28,9 @@ use crate::{dates, etag, telemetry};
 
 /// How often a read begins again because the file was written over.
 const TRIES: usize = 5;
+/// Those of a file without metadata, with the ones that S3 and the server add.
+const USUAL_HEADERS: usize = 12;
+const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
 
 /// What a request gets of a version.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -77,13 +80,13 @@ pub async fn answer(
                 }
             }
         };
-        let stream = match client.open_read_with_key(file.clone(), asked, key).await {
+        let mut stream = match client.open_read_with_key(file.clone(), asked, key).await {
             Ok(stream) => stream,
             // A read cannot begin behind the end.
             Err(error) if error.code == ErrorCode::InvalidArgument && asked.offset > 0 => continue,
             Err(error) => return Err(error.into()),
         };
-        let info = stream.info.clone();
+        let info = std::mem::take(&mut stream.info);
         let wanted = decide(&head.headers, &info)?;
         let body = match wanted {
             Wanted::Bytes { offset, length, .. } if (offset, length) == (asked.offset, stream.length) => {
@@ -155,8 +158,9 @@ fn sent(mut content: ReadStream) -> Result<Body, DfsError> {
 fn respond(asked: &HeaderMap, info: &FileInfo, wanted: Wanted, body: Body) -> Response {
     let mut answer = Response::new(body);
     let shown = answer.headers_mut();
+    shown.reserve(USUAL_HEADERS);
     let mut put = |name: HeaderName, text: String| {
-        if let Ok(value) = HeaderValue::from_str(&text) {
+        if let Ok(value) = HeaderValue::try_from(text) {
             shown.insert(name, value);
         }
     };
@@ -184,9 +188,12 @@ fn respond(asked: &HeaderMap, info: &FileInfo, wanted: Wanted, body: Body) -> Re
     }
     if let Wanted::Bytes { length, part, .. } = wanted {
         shown.insert(CONTENT_LENGTH, length.into());
-        let mode = asked.get("x-amz-checksum-mode");
+        let mode = asked.get(CHECKSUM_MODE);
         let asked = mode.is_some_and(|mode| mode.as_bytes().eq_ignore_ascii_case(b"enabled"));
-        if let Some(checksum) = OfObject::of_file(info).filter(|_| asked && !part) {
+        if asked
+            && !part
+            && let Some(checksum) = OfObject::of_file(info)
+        {
             checksum.show(shown);
         }
     }
