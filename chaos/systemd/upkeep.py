@@ -97,7 +97,7 @@ def reboot(cluster):
 
 
 def disk_add(cluster):
-    line = manual.command(JOINING, "dfsctl disk add")
+    line = manual.command(NODES, "dfsctl disk add")
     mount_point = line.split()[3]
     for machine in (cluster.a, cluster.c):
         machine.attach("second", mount_point)
@@ -147,7 +147,7 @@ def shared_device(cluster):
 
 
 def dead_machine(cluster):
-    lines = manual.block(JOINING, "--replaces")
+    lines = manual.block(NODES, "--replaces")
     cluster.b.destroy()
     cluster.ledger.check_all(cluster.s3())
     cluster.new_machines("b", "current")
