@@ -135,7 +135,7 @@ def total_loss(cluster):
     cluster.new_machines("abc", "current")
     cluster.bring(cluster.a)
     # These two need no cluster, and a restore does not need them.
-    listed = cluster.a.run(manual.command("operations/second-copy.md", "--list")).text
+    listed = cluster.a.run(manual.command(BACKUPS, "--list")).text
     assert all(f"{name}.example" in listed for name in cluster.machines) and "cluster init" in listed, listed
     cluster.a.run(manual.command(BACKUPS, "backup drill s3://"))
 
