@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# scripts/dist.sh [FOLDER]: writes a tarball, a .deb, the Helm chart and SHA256SUMS into FOLDER (dist/), from the programs in ./bin
-# or DFS_BIN_DIR.
+# scripts/dist.sh [FOLDER]: writes a tarball, a .deb, the Helm chart, an SBOM and SHA256SUMS into FOLDER (dist/), from the programs
+# in ./bin or DFS_BIN_DIR.
 #
 # The first two hold the same tree: the tarball for /usr/local, the package for /usr. The same programs give the same bytes.
 # It needs Python 3 and cargo, to collect the licences of the libraries.
@@ -57,7 +57,8 @@ make_deb() { # TREE
   mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
   mv "$root/usr/share/doc/distribute/LICENSE" "$root/usr/share/doc/distribute/copyright"
   glibc=$(objdump -T "$root/usr/bin"/* | grep -o 'GLIBC_[0-9.]*[0-9]' | cut -d_ -f2 | sort -V | tail -n 1)
-  sed -e "s/@VERSION@/$version/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/" \
+  # To dpkg, 1.0.0~rc.1 comes before 1.0.0 and 1.0.0-rc.1 after it. The file's name has no tilde, which forges replace.
+  sed -e "s/@VERSION@/${version/-/\~}/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/" \
     -e "s/@SIZE@/$(du -sk --apparent-size "$root/usr" | cut -f1)/" "$here/scripts/deb/control" >"$root/DEBIAN/control"
   install -m 755 "$here/scripts/deb"/{postinst,prerm,postrm} "$root/DEBIAN/"
   (cd "$root" && find usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
@@ -70,6 +71,7 @@ tar -C "$work" --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE
   gzip -n >"$work/out/$name.tar.gz"
 if command -v dpkg-deb >/dev/null; then make_deb "$work/$name"; else say "dpkg-deb is missing, so there is no .deb"; fi
 "$here/scripts/k8s.sh" package "$work/out"
+python3 -B "$here/scripts/sbom.py" "$work/out/$name.cdx.json" "$version" "${programs[@]}"
 (cd "$work/out" && sha256sum -- distribute* >SHA256SUMS)
 
 mkdir -p "$out"

@@ -24,11 +24,15 @@ The programs of Distribute contain the Rust standard library (MIT OR Apache-2.0)
 Their licences and notices follow the list. Each text is given once, below the names of the files that have it."""
 
 
-def libraries() -> list[Any]:
-    """The packages of `cargo metadata` that the programs link: no macros, and none that only builds or tests need."""
+def cargo_metadata() -> Any:
     host = subprocess.check_output(["rustc", "--print", "host-tuple"], cwd=TOP, text=True).strip()
     command = ["cargo", "metadata", "--locked", "--format-version=1", "--all-features", f"--filter-platform={host}"]
-    metadata = json.loads(subprocess.check_output(command, cwd=TOP))
+    return json.loads(subprocess.check_output(command, cwd=TOP))
+
+
+def libraries() -> list[Any]:
+    """The packages of `cargo metadata` that the programs link: no macros, and none that only builds or tests need."""
+    metadata = cargo_metadata()
     packages = {package["id"]: package for package in metadata["packages"]}
     edges = {node["id"]: node["deps"] for node in metadata["resolve"]["nodes"]}
     members = {packages[member]["name"]: member for member in metadata["workspace_members"]}

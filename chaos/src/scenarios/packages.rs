@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
+use serde_json::Value;
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
@@ -48,6 +49,8 @@ fn run(_: &Context) -> Result<()> {
             ensure!(notices.context("THIRD-PARTY")?.contains(holder), "{tree} lacks the notice of {holder}");
         }
     }
+    debian_version(&folder)?;
+    sbom(&folder)?;
     units(&root)?;
 
     let programs = root.join("usr/bin");
@@ -77,6 +80,34 @@ fn run(_: &Context) -> Result<()> {
 
 fn shell(folder: &Path, line: &str) -> Result<Vec<u8>> {
     checked(line, Command::new("sh").args(["-c", line]).current_dir(folder).output()?)
+}
+
+/// apt upgrades from the last release to a release candidate, and from that to its release.
+fn debian_version(folder: &Path) -> Result<()> {
+    let ours = env!("CARGO_PKG_VERSION");
+    let (relation, release) = ours.split_once('-').map_or(("eq", ours), |(release, _)| ("lt", release));
+    let line = format!(
+        "version=$(dpkg-deb --field distribute_*.deb Version) && dpkg --compare-versions $version gt 0.10.0 && \
+         dpkg --compare-versions $version {relation} {release}"
+    );
+    shell(folder, &line).map(drop)
+}
+
+fn sbom(folder: &Path) -> Result<()> {
+    shell(folder, "grep -q 'cdx.json$' SHA256SUMS").context("SHA256SUMS lacks the SBOM")?;
+    let sbom: Value = serde_json::from_slice(&shell(folder, "cat distribute-*.cdx.json")?)?;
+    ensure!(sbom["metadata"]["component"]["version"] == env!("CARGO_PKG_VERSION"), "{}", sbom["metadata"]);
+    let components = sbom["components"].as_array().context("components")?;
+    let has = |name: &str| components.iter().any(|component| component["name"] == name);
+    for name in ["metadata-server", "librocksdb-sys", "rustls", "preact"] {
+        ensure!(has(name), "the SBOM lacks {name}");
+    }
+    for name in ["proptest", "serde_derive", "typescript"] {
+        ensure!(!has(name), "the SBOM has {name}, which no program contains");
+    }
+    let has_bridge = folder.join("local/bin/ipfs-bridge").exists();
+    ensure!(has("libp2p") == has_bridge, "libp2p belongs into the SBOM only with the bridge");
+    Ok(())
 }
 
 /// Follows docs/operations/deploy.md with all paths below `root`.
