@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Formatting, shell scripts, unused dependencies, Python, the console, licences and clippy: all must be clean. With --quick, as before
-# each commit, the last four are left out.
+# Formatting, shell scripts, unused dependencies, workflows, Python, the console, cargo-deny and clippy: all must be clean. With
+# --quick, as before each commit, the last five are left out.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -13,6 +13,9 @@ if command -v shellcheck >/dev/null 2>&1; then shellcheck -x -S warning scripts/
 stage "dependencies"
 scripts/unused-dependencies.sh
 if [ "${1:-}" = --quick ]; then exit 0; fi
+stage "workflows"
+if tools=$(scripts/programs.sh scripts/lint/programs.txt 2>/dev/null); then actionlint=$tools/actionlint; else actionlint=actionlint; fi
+if command -v "$actionlint" >/dev/null; then "$actionlint" .github/workflows/*.yml; else say "actionlint is not installed: skipped"; fi
 stage "Python"
 scripts/lint-python.sh
 stage "web console"
