@@ -15,7 +15,7 @@ use crate::{CliError, Context, format, table};
 pub(crate) enum GrantCommand {
     /// Share a folder with a user, a group, or all users of the cluster (`authenticated`)
     #[command(
-        after_help = "Examples:\n  dfsctl share grant dfs://photos/2026/ ann --read\n  dfsctl share grant dfs://docs/team/ editors --write\n\nThey find the folder with `dfsctl ls`, and see nothing else of the bucket. A second grant replaces the first. The grant\nfollows its folder if `mv -r` moves it in one step, and ends if that moves it file by file."
+        after_help = "Examples:\n  dfsctl share grant dfs://photos/2026/ ann --read\n  dfsctl share grant dfs://docs/team/ editors --write\n\nThey find the folder with `dfsctl ls`, and see nothing else of the bucket. A second grant replaces the first. The grant\nfollows its folder when `mv -r` renames it, and ends if that has to move it file by file."
     )]
     Grant {
         /// dfs://BUCKET/FOLDER/

@@ -28,7 +28,7 @@ const DEFAULT_UPLOAD_FILES: u64 = 100;
 #[derive(clap::Args, Debug)]
 #[command(
     args_conflicts_with_subcommands = true,
-    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n  dfsctl share dfs://docs/inbox/ --upload --max-bytes 5GiB --max-files 20\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key or the login with which you made it, and when\n`mv` without --keep-links moves what it gives. A new password for your account ends the links of your logins.\n\nThe visitors of an upload link add files with a browser or `curl -T FILE URL/`. They cannot list, read or\noverwrite: a name that is taken gets a number."
+    after_help = "Examples:\n  dfsctl share dfs://photos/a.jpg\n  dfsctl share dfs://photos/2026/ --expires 30d --password\n  dfsctl share dfs://docs/offer.pdf --downloads 1\n  dfsctl share dfs://docs/inbox/ --upload --max-bytes 5GiB --max-files 20\n\nAnybody with the link can read what you have shared, as long as you may read it yourself. What is put into a\nshared folder later is shared too. The link ends with the API key with which you made it, and when `mv` without\n--keep-links moves what it gives. One from a login outlives that session, and ends with `logout --everywhere` or a\nnew password.\n\nThe visitors of an upload link add files with a browser or `curl -T FILE URL/`. They cannot list, read or\noverwrite: a name that is taken gets a number."
 )]
 pub(crate) struct ShareArgs {
     #[command(subcommand)]
