@@ -8,12 +8,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::{Value, json};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
 use crate::content;
-use crate::curl::Curl;
 use crate::faults::needs;
 use crate::transcript::{output_matches, shell};
 use crate::wait::until;
@@ -59,8 +57,7 @@ fn printed_commands(context: &Context) -> Result<()> {
     let variables = README.lines().find_map(|line| line.strip_prefix("$ export ")).context("an export")?;
     let variables = &format!("export {variables}\n");
     // The scenario `serve-image` has the block for Docker.
-    let [serve, first_put, _docker, make, dfsctl, curl, every_call, aws, http, by_cid] = blocks(README)[..]
-    else {
+    let [serve, first_put, _docker, make, dfsctl, curl, by_cid] = blocks(README)[..] else {
         anyhow::bail!(
             "README.md has other blocks of commands than this scenario knows: {:#?}",
             blocks(README)
@@ -85,16 +82,14 @@ fn printed_commands(context: &Context) -> Result<()> {
     }
     session(&cluster, "", SYNC_GUIDE)?;
     let server = cluster.role("metadata-server")?.into_iter().next().context("a metadata server")?;
-    let address = &server.addresses["api"];
-    shell(&cluster, &curl.replace(ADDRESS, address))?;
-    calls(&cluster, context.seed, &every_call.replace(ADDRESS, address))?;
     let gateway = cluster.role("gateway")?.into_iter().next().context("a gateway")?;
-    shell(&cluster, &http.replace(WEB_ADDRESS, &gateway.addresses["web"]))?;
+    let curl = curl.replace(ADDRESS, &server.addresses["api"]);
+    shell(&cluster, &curl.replace(WEB_ADDRESS, &gateway.addresses["web"]))?;
     content::check_file(&here.join("cat.jpg"), context.seed, "holiday", LENGTH)?;
     published(&cluster, variables, by_cid)?;
     content::check_file(&here.join("copy.jpg"), context.seed, "holiday", LENGTH)?;
     // What this machine cannot run is said at the end, so that all the rest was run.
-    let outcome = s3_tools(&cluster, &said, aws);
+    let outcome = s3_tools(&cluster, &said);
 
     ensure!(lines.len() == 8, "make run printed {lines:#?}");
     for line in lines {
@@ -152,11 +147,10 @@ fn published(cluster: &Cluster, variables: &str, lines: &str) -> Result<()> {
 }
 
 /// What the README and `make run` say for S3 tools. rclone and restic come from the system.
-fn s3_tools(cluster: &Cluster, said: &str, readme: &str) -> Result<()> {
+fn s3_tools(cluster: &Cluster, said: &str) -> Result<()> {
     let preparation = aws_preparation()?;
     // It prints a number of copies, which a slow node lowers for a while.
     until("the README's session", Duration::from_secs(90), || session(cluster, &preparation, README))?;
-    shell(cluster, &format!("{preparation}{readme}"))?;
 
     let (_, printed) = said.split_once("For S3 tools, after this line:").with_context(|| said.to_owned())?;
     let (environment, lines) = printed.split_once("\n\n").context("lines for S3 tools")?;
@@ -198,41 +192,6 @@ fn one_metadata_server(cluster: &Cluster, root: &Path) -> Result<()> {
     script.wait()?;
     outcome?;
     ensure!(calls.len() == 4, "make run-metadata printed {calls:#?}");
-    Ok(())
-}
-
-/// The calls to the REST interface, with real values for the words in capitals.
-fn calls(cluster: &Cluster, seed: u64, block: &str) -> Result<()> {
-    let curl = Curl::new(cluster)?;
-    let stat = || curl.ok("GET", "/stat?path=/photos/cat.jpg", None);
-    let text = |value: &Value| value.as_str().map(str::to_owned).with_context(|| format!("no text: {value}"));
-    let (preparation, calls) = block.split_once("\nc ").context("calls")?;
-    shell(cluster, "dfsctl put album/cat.jpg dfs://photos/cat.jpg")?;
-    let file = text(&stat()?["file_id"])?;
-    let upload = text(&curl.init("/photos/other", 5)?["upload_id"])?;
-    for call in format!("c {calls}").lines() {
-        let mut line = call.replace("uploads/ID", &format!("uploads/{upload}"));
-        if line.contains("CHUNK_ID") {
-            line = line.replace("CHUNK_ID", &text(&stat()?["chunks"][0]["chunk_id"])?);
-        }
-        if line.contains("VERSION") {
-            let now = curl.ok("GET", &format!("/files/{file}"), None)?;
-            line = line.replace("VERSION", now["version"].to_string().trim_matches('"'));
-        }
-        // The bucket is there already, so another one is made.
-        line = line.replace("ID", &file).replace(r#"{"name":"photos"}"#, r#"{"name":"more-photos"}"#);
-        let answer = shell(cluster, &format!("{preparation}\n{line}"))?;
-        if line.contains("/init_upload") {
-            let plan: Value = serde_json::from_str(&answer)?;
-            let size = plan["chunk_size"].as_u64().context("chunk_size")? as usize;
-            let whole = content::bytes(seed, "sent with curl", LENGTH as usize);
-            let parts = whole.chunks(size).enumerate();
-            let sent =
-                parts.map(|(index, part)| curl.send_chunk(&plan, index, part)).collect::<Result<Vec<_>>>()?;
-            let commit = json!({"upload_id": plan["upload_id"], "chunks": sent});
-            std::fs::write(cluster.scratch().join("commit.json"), commit.to_string())?;
-        }
-    }
     Ok(())
 }
 
