@@ -107,7 +107,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
         &["bench", "s3"],
         "dfsctl bench s3 --count 20000 --parallel 32\n  \
          dfsctl bench s3 --env other.env --pids 4711,4712     another S3 server on this machine\n  \
-         dfsctl bench s3 --row all --floor .                  16 rows, and the floor of the large ones\n  \
+         dfsctl bench s3 --row all --floor .                  17 rows, and the floor of the large ones\n  \
          dfsctl bench s3 --row put-64k-16,head-16 --env old.env --env new.env",
     ),
     (&["bench", "cid"], "dfsctl bench cid --size 1G"),

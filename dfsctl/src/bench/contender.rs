@@ -47,10 +47,15 @@ impl Contender {
         self.stored.get(folder).map_or(0, Vec::len)
     }
 
-    /// How many objects its server is to hold before this row is measured, if it is set. A listing has a number of its own.
+    /// The name of a folder that it has not used.
+    pub fn new_folder(&self) -> String {
+        format!("new{}", self.stored.len())
+    }
+
+    /// How many objects its server is to hold before this row is measured, if it is set. Listings and cold gets have their own.
     pub fn population(&self, row: &Row) -> Option<usize> {
         match (&self.interface, row.operation) {
-            (Interface::Sdk(_), _) | (_, Operation::List { .. }) => None,
+            (Interface::Sdk(_), _) | (_, Operation::List { .. } | Operation::ColdGet) => None,
             (Interface::S3(server), _) => server.objects,
         }
     }

@@ -52,6 +52,8 @@ pub(super) struct Route {
     pub client_tls: bool,
     /// Bytes stored for a byte of content: 3 with three copies, 1.5 with 2+1.
     pub overhead: f64,
+    /// The k of an erasure code k+m. None for copies.
+    pub data_shards: Option<u8>,
     /// The part of the stored bytes that is on the gateway's machine. A hop to there has no TLS.
     pub local_share: f64,
 }
@@ -101,13 +103,23 @@ impl Floor {
             _ if row.size < LARGE_BYTES => return None,
             Operation::Put => {
                 let md5 = if row.size <= MD5_BYTES { self.md5_s_per_gib } else { 0.0 };
-                // The plaintext of each chunk, the sealed chunk, and the whole content unless it is one chunk.
-                let hashes = if row.size <= CHUNK_BYTES_FIRST { 2.0 } else { 3.0 };
-                let nodes = route.overhead * (tls_hop + blake3 + self.write_s_per_gib) - saved_locally;
+                // The plaintext of each chunk, the sealed chunk, and the whole content behind its first chunk.
+                let hashes = 2.0 + row.size.saturating_sub(CHUNK_BYTES_FIRST) as f64 / row.size as f64;
+                let sent = match route.data_shards {
+                    None => route.overhead * (tls_hop + blake3) - saved_locally,
+                    // The chunk goes to one node, which sends all shards but one on. The gateway, that node and the receiver
+                    // each hash that many.
+                    Some(k) => {
+                        let shards = route.overhead - 1.0 / f64::from(k);
+                        let to_encoder = if route.local_share > 0.0 { self.tcp_s_per_gib } else { tls_hop };
+                        to_encoder + blake3 + shards * (tls_hop + 3.0 * blake3)
+                    }
+                };
+                let nodes = sent + route.overhead * self.write_s_per_gib;
                 let disk = route.overhead * GIB / (self.disk_mb_per_s * 1e6);
                 (client_hop + md5 + hashes * blake3 + aes + nodes, disk.max(md5 / row.streams as f64))
             }
-            Operation::Get => {
+            Operation::Get | Operation::ColdGet => {
                 (self.read_s_per_gib + tls_hop - saved_locally + blake3 + aes + client_hop, 0.0)
             }
             Operation::Head | Operation::List { .. } => return None,
@@ -169,9 +181,10 @@ mod tests {
             read_s_per_gib: 1e5,
             disk_mb_per_s: 1000.0,
         };
+        let copies = Route { client_tls: false, overhead: 3.0, data_shards: None, local_share: 0.0 };
         let passes = |floor: &Floor, row: &str, client_tls| {
             let row: Row = row.parse().unwrap();
-            let bound = floor.of(&row, Route { client_tls, overhead: 3.0, local_share: 0.0 })?;
+            let bound = floor.of(&row, Route { client_tls, ..copies })?;
             Some((bound.cpu_ms / 1e3 * GIB / row.size as f64).round())
         };
         assert_eq!(passes(&floor, "put-16m-4", false), Some(31_476.0));
@@ -179,13 +192,15 @@ mod tests {
         assert_eq!(passes(&floor, "put-256m-1", true), Some(30_496.0));
         assert_eq!(passes(&floor, "get-16m-4", false), Some(100_231.0));
         assert_eq!(passes(&floor, "put-64k-16", false), None);
-        let local = Route { client_tls: false, overhead: 3.0, local_share: 0.5 };
+        let local = Route { local_share: 0.5, ..copies };
         let local_get = floor.of(&"get-1g-1".parse().unwrap(), local).unwrap();
         assert_eq!((local_get.cpu_ms / 1e3).round(), 100_211.0);
+        let coded = Route { overhead: 1.5, data_shards: Some(2), ..copies };
+        let coded_put = floor.of(&"put-1m-1".parse().unwrap(), coded).unwrap();
+        assert_eq!((coded_put.cpu_ms / 1e3 * 1024.0).round(), 16_356.0);
 
         let slow_disk = Floor { disk_mb_per_s: GIB / 1e12, ..floor };
-        let bound = slow_disk
-            .of(&"put-1g-1".parse().unwrap(), Route { client_tls: false, overhead: 2.0, local_share: 0.0 });
+        let bound = slow_disk.of(&"put-1g-1".parse().unwrap(), Route { overhead: 2.0, ..copies });
         assert_eq!((1.0 / bound.unwrap().ops_per_s).round(), 2e6);
     }
 }

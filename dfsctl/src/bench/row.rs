@@ -6,7 +6,8 @@ use crate::format;
 
 /// What `--row all` stands for.
 const ALL: &str = "put-4k-16,put-64k-16,put-1m-16,put-16m-4,put-256m-1,put-4k-1,put-64k-1,\
-                   get-4k-16,get-64k-16,get-1m-16,get-16m-4,get-256m-1,get-4k-1,get-64k-1,head-16,list-1500";
+                   get-4k-16,get-64k-16,get-1m-16,get-16m-4,get-256m-1,get-4k-1,get-64k-1,cold-64k-16,\
+                   head-16,list-1500";
 /// The size of the objects that heads and lists look at.
 const LOOKED_AT_BYTES: u64 = 4 << 10;
 const MAX_STREAMS: usize = 1024;
@@ -21,6 +22,8 @@ const WORKING_SET_OBJECTS: u64 = 256;
 pub(super) enum Operation {
     Put,
     Get,
+    /// A get of an object that has never been read, and so is in no cache of a gateway.
+    ColdGet,
     Head,
     /// All pages of a listing count as one request.
     List {
@@ -64,12 +67,12 @@ impl FromStr for Row {
         let (operation, size, streams) = match name.split('-').collect::<Vec<_>>()[..] {
             ["put", bytes, streams] => (Operation::Put, size(bytes)?, streams),
             ["get", bytes, streams] => (Operation::Get, size(bytes)?, streams),
+            ["cold", bytes, streams] => (Operation::ColdGet, size(bytes)?, streams),
             ["head", streams] => (Operation::Head, LOOKED_AT_BYTES, streams),
             ["list", keys] => (Operation::List { keys: count(keys, MAX_KEYS)? }, LOOKED_AT_BYTES, "1"),
             _ => {
-                return Err(
-                    "write put-SIZE-STREAMS, get-SIZE-STREAMS, head-STREAMS, list-KEYS or all".to_owned()
-                );
+                let forms = "put-SIZE-STREAMS, get-SIZE-STREAMS, cold-SIZE-STREAMS, head-STREAMS, list-KEYS";
+                return Err(format!("write {forms} or all"));
             }
         };
         Ok(Self { name: name.to_owned(), operation, size, streams: count(streams, MAX_STREAMS)? })
@@ -80,7 +83,7 @@ impl Row {
     /// How many objects must exist before the row is measured.
     pub fn working_set(&self) -> usize {
         match self.operation {
-            Operation::Put => 0,
+            Operation::Put | Operation::ColdGet => 0,
             Operation::Get | Operation::Head => {
                 (WORKING_SET_BYTES / self.size).clamp(1, WORKING_SET_OBJECTS) as usize
             }
@@ -101,7 +104,7 @@ impl Operation {
     pub fn name(self) -> &'static str {
         match self {
             Self::Put => "put",
-            Self::Get => "get",
+            Self::Get | Self::ColdGet => "get",
             Self::Head => "head",
             Self::List { .. } => "list",
         }
@@ -115,9 +118,9 @@ mod tests {
     #[test]
     fn a_name_says_operation_size_and_streams() {
         let Rows(all) = "all".parse().unwrap();
-        assert_eq!(all.len(), 16);
+        assert_eq!(all.len(), 17);
         assert_eq!((all[3].operation, all[3].size, all[3].streams), (Operation::Put, 16 << 20, 4));
-        assert_eq!([3, 7, 10, 11, 15].map(|index| all[index].working_set()), [0, 256, 8, 1, 1500]);
+        assert_eq!([3, 7, 10, 11, 14, 16].map(|index| all[index].working_set()), [0, 256, 8, 1, 0, 1500]);
         for wrong in
             ["", "put", "put-4k", "put-0-1", "get-4k-0", "get-6g-1", "head-2000", "list-x", "head-1,"]
         {

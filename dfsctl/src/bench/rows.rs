@@ -28,13 +28,17 @@ const FILL_STREAMS: usize = 8;
 const POPULATION_STREAMS: usize = 64;
 /// Progress is shown after so many puts.
 const FILL_STEP_OBJECTS: usize = 100_000;
+/// A turn of cold gets reads at most so many objects, and this fraction of the bytes of a turn: all have to be put first.
+const COLD_OBJECTS: u64 = 512;
+const COLD_BYTES_DIVISOR: u64 = 8;
 /// Three copies, as a new bucket of a cluster with three nodes has.
 const DEFAULT_OVERHEAD: f64 = 3.0;
 
 #[derive(clap::Args, Debug)]
 pub(super) struct RowArgs {
-    /// Measure these rows instead: put-SIZE-STREAMS, get-SIZE-STREAMS, head-STREAMS, list-KEYS, or `all` for the 16 usual
-    /// ones. A line BENCH_BUCKET in the file of a server replaces --bucket for it. With a line BENCH_OBJECTS=N it first
+    /// Measure these rows instead: put-SIZE-STREAMS, get-SIZE-STREAMS, cold-SIZE-STREAMS (gets of objects that were never
+    /// read), head-STREAMS, list-KEYS, or `all` for the 17 usual ones.
+    /// A line BENCH_BUCKET in the file of a server replaces --bucket for it. With a line BENCH_OBJECTS=N it first
     /// gets N objects of the row's size, and gets and heads draw from all of them
     #[arg(long, value_name = "ROW,ROW", conflicts_with_all = ["count", "size", "parallel", "large"])]
     row: Vec<Rows>,
@@ -45,8 +49,8 @@ pub(super) struct RowArgs {
     #[arg(long, value_name = "SIZE", default_value = "256M", requires = "row", value_parser = format::parse_size)]
     turn_bytes: u64,
     /// For rows from 1 MiB, also measure what hashing, encryption, network and disk must cost on this machine. Writes a
-    /// temporary file in this folder. Assumes three copies, unless the file of a server has a line such as
-    /// BENCH_OVERHEAD=1.5
+    /// temporary file in this folder. Assumes three copies, unless the file of a server has lines such as
+    /// BENCH_OVERHEAD=1.5 and, for the code 2+1, BENCH_DATA_SHARDS=2
     #[arg(long, value_name = "DIR", requires = "row")]
     floor: Option<PathBuf>,
 }
@@ -144,7 +148,8 @@ pub(super) async fn compare(
 fn route(contender: &Contender) -> Option<Route> {
     let Interface::S3(server) = &contender.interface else { return None };
     let overhead = server.overhead.unwrap_or(DEFAULT_OVERHEAD);
-    Some(Route { client_tls: server.has_tls(), overhead, local_share: server.local_share })
+    let (data_shards, local_share) = (server.data_shards, server.local_share);
+    Some(Route { client_tls: server.has_tls(), overhead, data_shards, local_share })
 }
 
 /// Puts what earlier rows have not left of the working set, and warms up.
@@ -177,6 +182,9 @@ async fn take_turn(
     time: Duration,
     bytes: u64,
 ) -> Result<Turn, CliError> {
+    if row.operation == Operation::ColdGet {
+        return take_cold_turn(contender, row, time, bytes).await;
+    }
     let puts = row.operation == Operation::Put;
     let max_requests = if puts { ((bytes / row.size) as usize).max(row.streams) } else { usize::MAX };
     let turn = contender.run(row, row.folder(), row.working_set(), time, max_requests).await?;
@@ -184,6 +192,21 @@ async fn take_turn(
         sync().await?;
     }
     Ok(turn)
+}
+
+/// Puts new objects, and then reads each at most once.
+async fn take_cold_turn(
+    contender: &mut Contender,
+    row: &Row,
+    time: Duration,
+    bytes: u64,
+) -> Result<Turn, CliError> {
+    let objects = ((bytes / COLD_BYTES_DIVISOR / row.size).min(COLD_OBJECTS) as usize).max(row.streams);
+    let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
+    let folder = contender.new_folder();
+    contender.run(&fill, folder.clone(), 0, Duration::MAX, objects).await?;
+    sync().await?;
+    contender.run(row, folder, objects, time, objects).await
 }
 
 /// What a server left unsynced would otherwise be written during the turn of the next one.

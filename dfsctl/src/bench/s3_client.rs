@@ -51,6 +51,8 @@ pub(super) struct Server {
     pub bucket: Option<String>,
     /// The line `BENCH_OVERHEAD`: how many bytes the server stores for a byte of content.
     pub overhead: Option<f64>,
+    /// The line `BENCH_DATA_SHARDS`: the k of an erasure code k+m.
+    pub data_shards: Option<u8>,
     /// The line `BENCH_LOCAL_SHARE`: which part of the stored bytes is on chunk servers that the gateway reaches without TLS.
     pub local_share: f64,
     /// The line `BENCH_OBJECTS`: how many objects it is given before a row is measured.
@@ -79,6 +81,11 @@ impl Server {
             }
             _ => return Err(CliError::usage(format!("{endpoint:?} is no URL of a server"))),
         };
+        let data_shards = value(&text, "BENCH_DATA_SHARDS").map(|text| {
+            text.parse().ok().filter(|shards| *shards > 0).ok_or_else(|| {
+                CliError::usage(format!("{}: BENCH_DATA_SHARDS must be a number such as 2", file.display()))
+            })
+        });
         let overhead = value(&text, "BENCH_OVERHEAD").map(|text| {
             text.parse().ok().filter(|overhead| (1.0..100.0).contains(overhead)).ok_or_else(|| {
                 CliError::usage(format!(
@@ -106,6 +113,7 @@ impl Server {
             dialer,
             bucket: value(&text, "BENCH_BUCKET"),
             overhead: overhead.transpose()?,
+            data_shards: data_shards.transpose()?,
             local_share: local_share.transpose()?.unwrap_or(0.0),
             objects: objects.transpose()?,
             signer: Signer {

@@ -92,7 +92,7 @@ impl Load {
                 connection.put(&path, pattern, stamp, size).await?;
                 return Ok(Some(Stored { path, stamp }));
             }
-            Operation::Get => {
+            Operation::Get | Operation::ColdGet => {
                 let Stored { path, stamp } = &working_set[number % working_set.len()];
                 let (mut offset, mut intact) = (0, true);
                 let mut compare = |piece: &[u8]| {
