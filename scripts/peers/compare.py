@@ -14,8 +14,9 @@ from typing import Any
 
 import document
 import growth
+import one_disk
 import tables
-from results import BEFORE, MINIO, MINIO_MD5, MODES, OURS, ROWS, SEAWEEDFS, Results, describe_machine
+from results import BEFORE, MINIO, MINIO_MD5, MODES, ONE_DISK, OURS, ROWS, SEAWEEDFS, Results, describe_machine
 from servers import (
     ADDRESS,
     BenchError,
@@ -33,6 +34,7 @@ from servers import (
 # Rounds by the size in a row's name. Each round gets new, empty servers, which bounds the disk space: no system gives
 # the space of deleted objects back at once. All other rows are in the first round.
 LATER_ROUNDS = ("16m", "256m")
+CLUSTERED_PEERS: dict[str, type[System]] = {MINIO: MinIO, MINIO_MD5: MinIOWithMD5, SEAWEEDFS: SeaweedFS}
 
 
 @dataclass(frozen=True)
@@ -100,13 +102,14 @@ def bench(options: Options, targets: list[Target], rows: list[str]) -> Any:
 def run_round(options: Options, rows: list[str], results: Results) -> None:
     folder = options.work / "round"
     folder.mkdir()
-    certificate = Certificate.issue(folder) if results.mode == "tls" else None
-    systems: list[System] = [Distribute(OURS, options.programs, folder, certificate, current=True)]
+    certificate = None if results.mode == "plain" else Certificate.issue(folder)
+    ours = one_disk.Serve if results.mode == ONE_DISK else Distribute
+    systems: list[System] = [ours(OURS, options.programs, folder, certificate, current=True)]
     if options.with_peers:
-        peers = {MINIO: MinIO, MINIO_MD5: MinIOWithMD5, SEAWEEDFS: SeaweedFS}
+        peers = one_disk.PEERS if results.mode == ONE_DISK else CLUSTERED_PEERS
         systems += [kind(name, options.peers, folder, certificate) for name, kind in peers.items()]
     if options.before:
-        systems.append(Distribute(BEFORE, options.before, folder, certificate, current=False))
+        systems.append(ours(BEFORE, options.before, folder, certificate, current=False))
     try:
         with ThreadPoolExecutor() as pool:
             targets = [target for started in pool.map(lambda system: system.start(), systems) for target in started]
@@ -176,13 +179,15 @@ def main() -> None:
     counts = growth.read_counts(os.environ.get("COUNTS", ""))
     if counts and not options.with_peers:
         raise BenchError("COUNTS compares with SeaweedFS: leave out PEERS=none")
+    if counts and options.modes == [ONE_DISK]:
+        raise BenchError("COUNTS is measured in the modes plain and tls")
     output(["ip", "link", "set", "lo", "up"])
     output(["ip", "address", "add", f"{ADDRESS}/32", "dev", "lo"])
     for mode in options.modes:
-        if counts:
-            run_growth(options, mode, counts)
-        else:
+        if not counts:
             run_mode(options, mode)
+        elif mode != ONE_DISK:
+            run_growth(options, mode, counts)
 
 
 if __name__ == "__main__":

@@ -29,7 +29,7 @@ def update(results: Results) -> None:
 
 def main() -> None:
     if len(sys.argv) < 2:
-        raise BenchError("name the plain.json or tls.json that make bench-peers has saved")
+        raise BenchError("name the files, such as plain.json, that make bench-peers has saved")
     for file in sys.argv[1:]:
         results = Results.load(Path(file))
         print(f"{tables.report(results)}\n")

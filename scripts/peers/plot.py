@@ -19,7 +19,7 @@ def bar(x: float, y: float, width: float, server: str) -> str:
 def svg(results: Results) -> str:
     title = f"{MODES[results.mode]}: objects a second, each row scaled to its fastest server"
     shapes = [f"<title>{title}</title>", text(12, 22, title, 'font-size="14" font-weight="bold"')]
-    for index, server in enumerate(COLOURS):
+    for index, server in enumerate(name for name in COLOURS if name in results.servers()):
         x = 12 + index * WIDTH / len(COLOURS)
         shapes += [bar(x, 38, BAR, server), text(x + BAR + 5, 47, server)]
     y = TOP

@@ -15,7 +15,8 @@ BEFORE_CODED, MINIO_MD5 = "before 2+1", "MinIO, MD5"
 PEERS = (MINIO, SEAWEEDFS)
 # In rows without a 2+1 bucket, three copies stand in for it.
 STAND_INS = {CODED: OURS, BEFORE_CODED: BEFORE}
-MODES = {"plain": "S3 over plain HTTP", "tls": "TLS on every connection"}
+ONE_DISK = "one-disk"
+MODES = {"plain": "S3 over plain HTTP", "tls": "TLS on every connection", ONE_DISK: "One server on one disk, with TLS"}
 # The rows of `dfsctl bench s3 --row all`, and what the tables call them.
 ROWS = {
     "put-4k-16": "put 4 KiB",
@@ -32,6 +33,7 @@ ROWS = {
     "get-256m-1": "get 256 MiB",
     "get-4k-1": "get 4 KiB",
     "get-64k-1": "get 64 KiB",
+    "cold-64k-16": "cold get 64 KiB",
     "head-16": "head",
     "list-1500": "list of 1,500",
 }

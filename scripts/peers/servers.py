@@ -130,6 +130,9 @@ class System:
     def log_tails(self) -> str:
         return "\n".join(f"--- {log}\n{log.read_text(errors='replace')[-1500:]}" for log in self.children)
 
+    def url(self, port: int) -> str:
+        return f"{self.scheme}://{ADDRESS}:{port}"
+
     def fetch(self, port: int, path: str) -> str | None:
         """The body of a successful GET."""
         context = None
@@ -140,14 +143,14 @@ class System:
             urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
         )
         try:
-            with opener.open(f"{self.scheme}://{ADDRESS}:{port}{path}", timeout=5) as response:
+            with opener.open(self.url(port) + path, timeout=5) as response:
                 return str(response.read().decode())
         except OSError:
             return None
 
     def target(self, port: int) -> Target:
         lines = {
-            "AWS_ENDPOINT_URL": f"{self.scheme}://{ADDRESS}:{port}",
+            "AWS_ENDPOINT_URL": self.url(port),
             "AWS_REGION": "us-east-1",
             "AWS_ACCESS_KEY_ID": self.access_key,
             "AWS_SECRET_ACCESS_KEY": self.secret_key,
@@ -162,7 +165,7 @@ class System:
 class MinIO(System):
     """Three servers with one drive each, which makes 2+1."""
 
-    PORTS = (9001, 9002, 9003)
+    PORTS: tuple[int, ...] = (9001, 9002, 9003)
     # With it MinIO encrypts every object, and computes no MD5.
     AUTO_ENCRYPTION = "on"
 
@@ -184,13 +187,15 @@ class MinIO(System):
             (certs / "public.crt").write_bytes(self.certificate.cert.read_bytes())
             (certs / "private.key").write_bytes(self.certificate.key.read_bytes())
             (certs / "CAs/ca.crt").write_bytes(self.certificate.ca.read_bytes())
-        drives = [f"{self.scheme}://{ADDRESS}:{port}{self.folder}/drive{port}" for port in self.PORTS]
         for port in self.PORTS:
             options: list[Argument] = ["--certs-dir", certs, "--address", f"{ADDRESS}:{port}"]
-            self.spawn(f"server{port}", [self.programs / "minio", "server", *options, *drives])
+            self.spawn(f"server{port}", [self.programs / "minio", "server", *options, *self.drives()])
         # With a drive still offline, a put would write less than 2+1.
-        self.wait_for("three drives", lambda: all(map(self.has_all_drives, self.PORTS)))
+        self.wait_for("its drives", lambda: all(map(self.has_all_drives, self.PORTS)))
         return [self.target(self.PORTS[0])]
+
+    def drives(self) -> list[str]:
+        return [f"{self.url(port)}{self.folder}/drive{port}" for port in self.PORTS]
 
     def has_all_drives(self, port: int) -> bool:
         """MinIO allows a server's maintenance only if the other two drives are online."""
@@ -205,7 +210,7 @@ class MinIO(System):
 class MinIOWithMD5(MinIO):
     """It encrypts by a default of the bucket, and so its ETags are MD5 sums, as ours are."""
 
-    PORTS = (9011, 9012, 9013)
+    PORTS: tuple[int, ...] = (9011, 9012, 9013)
     AUTO_ENCRYPTION = "off"
     ENCRYPTION = (
         b'<ServerSideEncryptionConfiguration xmlns="http://s3.amazonaws.com/doc/2006-03-01/"><Rule>'
@@ -240,10 +245,25 @@ class SeaweedFS(System):
         identity = {"name": "bench", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]}
         (self.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
         s3 = ["-s3", f"-s3.port={self.S3}", "-s3.config=s3.json", "-s3.encryptVolumeData", "-s3.port.iceberg=0"]
-        s3 += [f"-localSocket={self.folder}/filer.sock", f"-s3.localSocket={self.folder}/s3.sock"]
+        s3.append(f"-s3.localSocket={self.folder}/s3.sock")
+        if self.certificate:
+            s3 += [f"-s3.cert.file={self.certificate.cert}", f"-s3.key.file={self.certificate.key}"]
+        self.launch(s3)
+        self.wait_for("the volume servers", self.has_all_volume_servers)
+        self.wait_for("S3", lambda: self.fetch(self.S3, "/healthz") is not None)
+        shell: list[Argument] = [weed, "shell", f"-master={master}", f"-filer={ADDRESS}:{self.FILER}"]
+        said = output(shell, self.env, "fs.configure -locationPrefix=/buckets/ -fsync -apply\n", self.folder)
+        if not re.search(r'"fsync":\s*true', said):
+            raise BenchError(f"SeaweedFS did not take fs.configure -fsync: {said}")
+        # It would make as many at the first put, but concurrent puts can fail with status 500 meanwhile.
+        self.wait_for("volumes", lambda: self.fetch(self.MASTER, "/vol/grow?collection=bench&count=3"))
+        return [self.target(self.S3)]
+
+    def launch(self, s3: list[str]) -> None:
+        """`s3` has the options of the S3 server."""
+        weed, master = self.programs / "weed", f"{ADDRESS}:{self.MASTER}"
         if self.certificate:
             (self.folder / "security.toml").write_text(self.security(self.certificate))
-            s3 += [f"-s3.cert.file={self.certificate.cert}", f"-s3.key.file={self.certificate.key}"]
 
         def serve(role: str, port: int, *options: str) -> None:
             (self.folder / str(port)).mkdir()
@@ -254,16 +274,8 @@ class SeaweedFS(System):
         self.wait_for("the master", lambda: '"IsLeader":true' in (self.fetch(self.MASTER, "/cluster/status") or ""))
         for port in self.VOLUMES:
             serve("volume", port, f"-dir={port}", f"-master={master}", "-max=32")
-        serve("filer", self.FILER, f"-defaultStoreDir={self.FILER}", f"-master={master}", *s3)
-        self.wait_for("the volume servers", self.has_all_volume_servers)
-        self.wait_for("S3", lambda: self.fetch(self.S3, "/healthz") is not None)
-        shell: list[Argument] = [weed, "shell", f"-master={master}", f"-filer={ADDRESS}:{self.FILER}"]
-        said = output(shell, self.env, "fs.configure -locationPrefix=/buckets/ -fsync -apply\n", self.folder)
-        if not re.search(r'"fsync":\s*true', said):
-            raise BenchError(f"SeaweedFS did not take fs.configure -fsync: {said}")
-        # It would make as many at the first put, but concurrent puts can fail with status 500 meanwhile.
-        self.wait_for("volumes", lambda: self.fetch(self.MASTER, "/vol/grow?collection=bench&count=3"))
-        return [self.target(self.S3)]
+        filer = [f"-defaultStoreDir={self.FILER}", f"-master={master}", f"-localSocket={self.folder}/filer.sock"]
+        serve("filer", self.FILER, *filer, *s3)
 
     def has_all_volume_servers(self) -> bool:
         status = self.fetch(self.MASTER, "/dir/status") or ""
@@ -324,7 +336,7 @@ class Distribute(System):
         copies.write_text(lines)
         self.dfsctl("bucket", "create", "coded", "--erasure", "2+1")
         coded = self.folder / f"{self.name} 2+1.env"
-        coded.write_text(f"{lines}export BENCH_BUCKET=coded\nexport BENCH_OVERHEAD=1.5\n")
+        coded.write_text(f"{lines}export BENCH_BUCKET=coded\nexport BENCH_OVERHEAD=1.5\nexport BENCH_DATA_SHARDS=2\n")
         return [Target(copies, self.pids()), Target(coded, self.pids(), large_only=True)]
 
     def socket_dir(self) -> Path | None:

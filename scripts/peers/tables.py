@@ -2,7 +2,7 @@
 
 import statistics
 
-from results import BEFORE, BEFORE_CODED, CODED, MINIO_MD5, MODES, OURS, PEERS, ROWS, STAND_INS, Results
+from results import BEFORE, BEFORE_CODED, CODED, MINIO_MD5, MODES, ONE_DISK, OURS, PEERS, ROWS, STAND_INS, Results
 
 # The heading of each ratio, whose rate it divides, and by the fastest of which.
 RATIOS: list[tuple[str, str, tuple[str, ...]]] = [
@@ -81,8 +81,9 @@ def processes(results: Results, servers: list[str]) -> str:
 
 def floors(results: Results) -> str:
     lines = [["floor", "CPU ms at least", "measured / floor", "objects a second at most", "floor / measured"]]
+    copies = "one copy" if results.mode == ONE_DISK else "three copies"
     for row in results.rows():
-        for server, layout in ((OURS, "three copies"), (CODED, "2+1")):
+        for server, layout in ((OURS, copies), (CODED, "2+1")):
             measured = results.measured[row].get(server)
             if measured and measured["floor_cpu_ms"]:
                 cpu, rate = measured["floor_cpu_ms"], measured["floor_ops_per_s"]
