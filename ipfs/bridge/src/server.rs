@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use axum::middleware::{Next, from_fn, from_fn_with_state};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
@@ -219,8 +219,7 @@ fn router<B: OwnBlocks>(service: Service<B>, health: &Health) -> Result<Router, 
         .merge(open)
         .merge(health.routes())
         .route("/metrics", get(metrics_for_servers))
-        .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
-        .layer(from_fn_with_state(methods, server_kit::request_id::middleware)))
+        .layer(server_kit::middleware::from_fn_with_state(methods, server_kit::observe::middleware)))
 }
 
 /// Lets only callers with the certificate of a gateway pass.
