@@ -149,7 +149,7 @@ impl FileSystem {
         if !std::mem::replace(&mut locks.has_logged_refusal, true) {
             tracing::warn!(
                 key = ?path, cause = ?error.message,
-                "this lock excludes only programs of this mount: locks between mounts need the right to write, and feature level 11"
+                "this lock excludes only programs of this mount: locks between mounts need the right to write, and a cluster whose upgrade to 1.0 is finished"
             );
         }
     }
