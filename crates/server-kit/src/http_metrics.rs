@@ -1,8 +1,7 @@
 //! Counts and times of every request: REST by route, method and status, gRPC by method and code.
 //! The time is up to the head of the answer; bodies may stream on.
 
-use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::Next;
+use axum::extract::{MatchedPath, Request};
 use axum::response::Response;
 use metrics::{Counter, Histogram};
 use tokio::time::Instant;
@@ -90,14 +89,6 @@ impl Drop for InFlight {
     fn drop(&mut self) {
         metrics::gauge!("fs_requests_in_flight").decrement(1.0);
     }
-}
-
-/// Half of [`observe::middleware`](crate::observe::middleware), for axum's layers.
-pub async fn middleware(State(methods): State<GrpcMethods>, request: Request, next: Next) -> Response {
-    let measurement = Measurement::begin(&methods, &request);
-    let response = next.run(request).await;
-    measurement.end(&response);
-    response
 }
 
 /// The label of all gRPC paths that are not a method of this server.

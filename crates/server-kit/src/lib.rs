@@ -1,5 +1,5 @@
 //! What every server needs once, so that no server writes it twice: settings, logs, metrics, health,
-//! request ids, shutdown, background workers, problem documents, credentials, hardening.
+//! request ids, middleware, shutdown, background workers, problem documents, credentials, hardening.
 //!
 //! Knows nothing of what a server does, and of no other crate of the project but `dfs-types`, `admission`,
 //! `background-work` and `traces`.
@@ -17,7 +17,7 @@ pub mod grpc_methods;
 pub mod grpc_reflection;
 pub mod hardening;
 pub mod health;
-pub mod http_metrics;
+mod http_metrics;
 pub mod log_file;
 pub mod logging;
 pub mod machine;

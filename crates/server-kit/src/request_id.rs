@@ -5,13 +5,10 @@
 use std::fmt;
 use std::future::Future;
 use std::io::Write as _;
-use std::panic::AssertUnwindSafe;
 
 use axum::body::Bytes;
-use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
-use dfs_types::{BufferedEntropy, ErrorCode, RequestId, SystemClock};
+use axum::extract::{MatchedPath, Request};
+use dfs_types::{BufferedEntropy, RequestId, SystemClock};
 use futures::FutureExt as _;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use tracing::field::Empty;
@@ -19,7 +16,6 @@ use tracing::{Instrument, Span};
 
 use crate::GrpcMethods;
 use crate::http_metrics::method_label;
-use crate::problem::Problem;
 
 pub const HEADER: HeaderName = HeaderName::from_static("x-request-id");
 const MAX_BYTES: usize = 128;
@@ -155,33 +151,6 @@ pub fn propagate(headers: &mut HeaderMap) {
         headers.insert(HEADER, id.header());
     }
     traces::inject(headers);
-}
-
-/// Middleware (`axum::middleware::from_fn_with_state`), to be the outermost layer: takes the caller's id or makes
-/// one (a caller's that is not fit is replaced), and gives it back in the answer. A handler that panics
-/// answers `internal` with it, so that the log's line is found.
-pub async fn middleware(State(methods): State<GrpcMethods>, mut request: Request, next: Next) -> Response {
-    let given = request.headers().get(HEADER).and_then(|value| value.to_str().ok());
-    let id = given.and_then(RequestIdText::parse).unwrap_or_else(RequestIdText::generate);
-    request.headers_mut().insert(HEADER, id.header());
-    let span = span_of(&id, &request, &methods);
-    let mut response = scope_in(span, id.clone(), async {
-        match AssertUnwindSafe(next.run(request)).catch_unwind().await {
-            Ok(response) => response,
-            Err(_) => {
-                // What happened and where is on the line before: see `logging`.
-                tracing::error!("a handler panicked");
-                Problem::new(
-                    ErrorCode::Internal,
-                    "this is a fault of the server; its log has details under the request id",
-                )
-                .into_response()
-            }
-        }
-    })
-    .await;
-    response.headers_mut().insert(HEADER, id.header());
-    response
 }
 
 #[cfg(test)]
