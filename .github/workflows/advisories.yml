@@ -21,4 +21,4 @@ jobs:
       - uses: ./.github/actions/tools
       - run: scripts/deny.sh
         env:
-          ADVISORIES: require
+          ADVISORIES: fetch

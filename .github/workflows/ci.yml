@@ -29,4 +29,4 @@ jobs:
       - uses: ./.github/actions/tools
       - run: .ci/run
         env:
-          ADVISORIES: require
+          ADVISORIES: fetch
