@@ -238,7 +238,8 @@ fn take_headers(bytes: &mut Bytes, names: &mut Names) -> Result<HeaderMap, Malfo
     let count = bytes.try_get_u32().map_err(|_| Malformed)? as usize;
     let overhead = count.saturating_mul(HEADER_OVERHEAD_BYTES);
     let mut left = (MAX_HEADER_LIST_BYTES as usize).checked_sub(overhead).ok_or(Malformed)?;
-    let mut headers = HeaderMap::with_capacity(count);
+    // A full map grows at any insertion, and servers insert the request's id.
+    let mut headers = HeaderMap::with_capacity(count + usize::from(count > 0));
     for _ in 0..count {
         let name_bytes = take_length(bytes)?;
         let name = names.parse(&bytes[..name_bytes])?;
