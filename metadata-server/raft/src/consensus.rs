@@ -204,8 +204,8 @@ impl Consensus {
         let metrics = self.inner.local.raft.metrics();
         let metrics = metrics.borrow();
         let raft_id = metrics.current_leader?;
-        let node = metrics.membership_config.membership().get_node(&raft_id)?.clone();
-        Some(Member { name: node.name, raft_id, address: node.address })
+        let node = metrics.membership_config.membership().get_node(&raft_id)?;
+        Some(Member { name: node.name.clone(), raft_id, address: node.address.clone() })
     }
 
     /// The member with this name, voter or learner.

@@ -90,12 +90,7 @@ impl ReadIndex {
         }
         let peers = &self.peers;
         let follower = |target: u64, node: &Node| {
-            Arc::new(Follower {
-                peers: peers.clone(),
-                peer: peers.peer(target),
-                target,
-                node: Arc::new(node.clone()),
-            })
+            Arc::new(Follower { peers: peers.clone(), peer: peers.peer(target), target, node: node.clone() })
         };
         let others = members.nodes().filter(|(target, _)| **target != me);
         self.followers = others.map(|(target, node)| (*target, follower(*target, node))).collect();

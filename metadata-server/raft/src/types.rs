@@ -2,6 +2,7 @@
 //! not look into. How all of them are stored and sent is in `format/`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Deref;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -72,11 +73,42 @@ pub enum AppendResponse {
     HigherVote(Vote),
 }
 
-/// What the membership says of a member.
+/// What the membership says of a member. Clones share it, because a follower's core clones the leader's several times for
+/// each message.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Node {
+#[serde(from = "NodeFields", into = "NodeFields")]
+pub struct Node(Arc<NodeFields>);
+
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct NodeFields {
     pub name: String,
     pub address: String,
+}
+
+impl Node {
+    pub fn new(name: impl Into<String>, address: impl Into<String>) -> Self {
+        NodeFields { name: name.into(), address: address.into() }.into()
+    }
+}
+
+impl Deref for Node {
+    type Target = NodeFields;
+
+    fn deref(&self) -> &NodeFields {
+        &self.0
+    }
+}
+
+impl From<NodeFields> for Node {
+    fn from(fields: NodeFields) -> Self {
+        Self(Arc::new(fields))
+    }
+}
+
+impl From<Node> for NodeFields {
+    fn from(node: Node) -> Self {
+        Arc::unwrap_or_clone(node.0)
+    }
 }
 
 /// An encoded `v1::Entry`.

@@ -37,7 +37,7 @@ fn vote() -> Vote {
 }
 
 fn membership() -> Membership {
-    let node = |id: u64| (id, Node { name: format!("m{id}"), address: format!("h:{id}") });
+    let node = |id: u64| (id, Node::new(format!("m{id}"), format!("h:{id}")));
     membership_of(vec![BTreeSet::from([1]), BTreeSet::from([1, 2])], BTreeMap::from([1, 2, 5].map(node)))
 }
 

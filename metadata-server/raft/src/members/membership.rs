@@ -132,7 +132,7 @@ impl Membership {
         let others = initial.iter().filter(|(name, _)| **name != self.greeter.name);
         let asked = others.map(|(name, address)| async move {
             let answer = self.greeter.hello(name, address).await.ok()?;
-            Some((Node { name: name.clone(), address: address.clone() }, answer))
+            Some((Node::new(name.clone(), address.clone()), answer))
         });
         join_all(asked).await
     }
@@ -149,7 +149,7 @@ impl Membership {
             (answer.cluster_id.is_empty() && !answer.left_out).then(|| (answer.raft_id, node.clone()))
         };
         let mut members: BTreeMap<u64, Node> = answers.iter().map(blank).collect::<Option<_>>()?;
-        let own = Node { name: self.greeter.name.clone(), address: self.advertise.clone() };
+        let own = Node::new(&self.greeter.name, &self.advertise);
         members.insert(self.greeter.raft_id, own);
         (members.len() == initial.len()).then_some(members)
     }
@@ -322,7 +322,7 @@ impl Membership {
         if self.metrics().current_leader != Some(self.greeter.raft_id) {
             return Err(not_leader());
         }
-        let node = Node { name: name.to_owned(), address: address.to_owned() };
+        let node = Node::new(name, address);
         let raft_id = if name == self.greeter.name {
             self.greeter.raft_id
         } else {
@@ -481,7 +481,7 @@ mod tests {
     #[test]
     fn a_member_that_starts_was_not_taken_out() {
         assert!(!is_outside(&openraft::Membership::default(), 7));
-        let node = Node { name: "m1".into(), address: "127.0.0.1:1".into() };
+        let node = Node::new("m1", "127.0.0.1:1");
         let members = crate::types::membership_of(vec![BTreeSet::from([7])], BTreeMap::from([(7, node)]));
         assert!(!is_outside(&members, 7));
         assert!(is_outside(&members, 8));

@@ -79,7 +79,7 @@ impl Membership {
             Some(hello) if hello.write_stalled_ms > 0 => Impairment::Stalled,
             Some(hello) => self.lags(&node, &hello).await.then_some(Impairment::Lagging)?,
         };
-        Some((kind, node.name))
+        Some((kind, node.name.clone()))
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Follower {
     pub peers: Peers,
     pub peer: Arc<Peer>,
     pub target: u64,
-    pub node: Arc<Node>,
+    pub node: Node,
 }
 
 /// Sends entries. Dropping it ends what is in flight.
@@ -235,7 +235,7 @@ impl Follower {
             ..Default::default()
         };
         let sent = self.peer.usable().map(|()| lane.send(message));
-        let (peer, raft_id, node) = (Arc::clone(&self.peer), self.target, Arc::clone(&self.node));
+        let (peer, raft_id, node) = (Arc::clone(&self.peer), self.target, self.node.clone());
         async move {
             let answer = sent?.await;
             peer.known_span.store(answer.as_ref().map_or(0, |answer| answer.known_span), Ordering::Relaxed);

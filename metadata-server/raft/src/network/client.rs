@@ -79,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     async fn new_client(&mut self, target: u64, node: &Node) -> Client {
         let (peers, peer) = (self.peers.clone(), self.peers.peer(target));
         let snapshots = SnapshotSender::new(self.stores.clone(), peers.clone(), target, node.clone());
-        let follower = Follower { peers, peer, target, node: Arc::new(node.clone()) };
+        let follower = Follower { peers, peer, target, node: node.clone() };
         Client {
             appender: Appender::new(follower.clone()),
             follower,

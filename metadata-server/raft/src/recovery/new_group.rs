@@ -210,7 +210,7 @@ impl NewGroup {
         fence.raft_ids.extend(old.nodes().map(|(id, _)| *id));
         fence.raft_ids.extend(&founder.given_up);
         fence.since = Some(start);
-        let node = Node { name: founder.name.to_owned(), address: founder.address.to_owned() };
+        let node = Node::new(founder.name, founder.address);
         let members = membership_of(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));
         state_rows::found(&db, raft_id, &StoredMembership::new(Some(start), members), &fence)?;
         drop(db);

@@ -86,8 +86,8 @@ async fn a_follower_promises_only_its_leader_and_not_during_a_hand_off() {
     let (group, leader, others) = group(false).await;
     let (leader, member) = (group.at(&leader), group.at(&others[0]));
     let (peers, me) = (leader.inner.peers.clone(), member.me());
-    let node = Node { name: me.name, address: me.address };
-    let follower = Follower { peer: peers.peer(me.raft_id), peers, target: me.raft_id, node: node.into() };
+    let node = Node::new(me.name, me.address);
+    let follower = Follower { peer: peers.peer(me.raft_id), peers, target: me.raft_id, node };
     let promised = async |term: u64, wants_lease: bool| {
         let vote = Vote::new_committed(term, leader.me().raft_id);
         let request = AppendRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };

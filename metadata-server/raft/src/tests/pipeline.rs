@@ -20,8 +20,8 @@ async fn entries_are_pipelined_and_carry_the_commit_index() {
         group.start(name).await;
     }
     let (peers, target) = (group.at("m1").inner.peers.clone(), group.at("m2").me().raft_id);
-    let node = Node { name: "m2".into(), address: group.places["m2"].address.clone() };
-    let mut appender = Appender::new(Follower { peer: peers.peer(target), peers, target, node: node.into() });
+    let node = Node::new("m2", &group.places["m2"].address);
+    let mut appender = Appender::new(Follower { peer: peers.peer(target), peers, target, node });
     let id = |index| log_id(1, 7, index);
     let request = |next: u64, count: u64| AppendRequest {
         vote: Vote::new_committed(1, 7),
