@@ -6,14 +6,11 @@ use axum::Router;
 use axum::body::Body;
 use axum::handler::HandlerWithoutStateExt as _;
 use bytes::Bytes;
-use dfs_proto::codec::EncodedCodec;
 use dfs_proto::status::to_status;
-use dfs_proto::v1;
 use dfs_proto::v1::cluster_server::Cluster;
 use dfs_proto::v1::login_server::Login;
+use dfs_proto::{unary, v1};
 use dfs_types::{DfsError, ErrorCode, NodeId};
-use futures::future::BoxFuture;
-use tonic::server::{Grpc, UnaryService};
 use tonic::{Request, Response, Status};
 use transport::{Role, require_peer};
 
@@ -21,7 +18,7 @@ use super::Operations;
 use super::call::{Call, Who};
 use super::grpc_guard::{response_of, run_with_key, time_limit};
 use super::methods::Method;
-use super::operation::{Decode, Operation, decoder};
+use super::operation::{Operation, decoder};
 use super::request_memory::RequestMemory;
 use crate::handlers::cluster::certificates;
 use crate::handlers::users::login;
@@ -61,42 +58,18 @@ impl MetadataService {
         run_with_key(&self.operations, request, |call, request| self.serve_caller(call, request)).await
     }
 
-    async fn serve_caller(&self, call: Arc<Call>, request: http::Request<Body>) -> http::Response<Body> {
-        let bodies = self.memory.budget(&self.operations, &call);
-        let next = |request| self.serve_method(Arc::clone(&call), request);
-        response_of(self.operations.run_bounded(bodies, Some(&*call), request, next).await)
+    async fn serve_caller(&self, call: Call, request: http::Request<Body>) -> http::Response<Body> {
+        let call = &call;
+        let bodies = self.memory.budget(&self.operations, call);
+        let next = |request| async move { unary::response(self.run(call, request).await).map(Body::new) };
+        response_of(self.operations.run_bounded(bodies, Some(call), request, next).await)
     }
 
-    async fn serve_method(&self, call: Arc<Call>, request: http::Request<Body>) -> http::Response<Body> {
+    async fn run(&self, call: &Call, request: http::Request<Body>) -> Result<Bytes, Status> {
         let name = request.uri().path().strip_prefix(METADATA).unwrap_or_default();
-        let Some(decode) = Method::from_name(name).and_then(decoder) else {
-            return Status::unimplemented("").into_http();
-        };
-        let method = MetadataMethod { operations: self.operations.clone(), call, decode };
-        let mut grpc = Grpc::new(EncodedCodec).max_decoding_message_size(self.most_bytes);
-        grpc.unary(method, request).await.map(Body::new)
-    }
-}
-
-/// One method of the service `Metadata`.
-struct MetadataMethod {
-    operations: Operations,
-    call: Arc<Call>,
-    decode: Decode,
-}
-
-impl UnaryService<Bytes> for MetadataMethod {
-    type Response = Bytes;
-    type Future = BoxFuture<'static, Result<Response<Bytes>, Status>>;
-
-    fn call(&mut self, request: Request<Bytes>) -> Self::Future {
-        let (operations, call, decode) = (self.operations.clone(), Arc::clone(&self.call), self.decode);
-        let message = request.into_inner();
-        Box::pin(async move {
-            let message = decode(message)?;
-            let answer = operations.call_encoded(&call, &*message).await;
-            answer.map(Response::new).map_err(|error| to_status(&error))
-        })
+        let decode = Method::from_name(name).and_then(decoder).ok_or_else(|| Status::unimplemented(""))?;
+        let message = decode(unary::message_of(request, self.most_bytes).await?)?;
+        self.operations.call_encoded(call, &*message).await.map_err(|error| to_status(&error))
     }
 }
 

@@ -41,8 +41,8 @@ pub fn bounded(routes: Router, bodies: &BodyLimits, operations: &Operations) -> 
 }
 
 async fn check_key(State(operations): State<Operations>, request: Request, next: Next) -> Response {
-    let next = |call: Arc<Call>, mut request: Request| {
-        request.extensions_mut().insert(call);
+    let next = |call: Call, mut request: Request| {
+        request.extensions_mut().insert(Arc::new(call));
         next.run(request)
     };
     run_with_key(&operations, request, next).await
@@ -52,7 +52,7 @@ async fn check_key(State(operations): State<Operations>, request: Request, next:
 pub(super) async fn run_with_key<F: Future<Output = Response>>(
     operations: &Operations,
     request: Request,
-    next: impl FnOnce(Arc<Call>, Request) -> F,
+    next: impl FnOnce(Call, Request) -> F,
 ) -> Response {
     let by_gateway = require_peer(request.extensions(), Role::Gateway).is_ok();
     let limit = time_limit(request.headers());
@@ -63,7 +63,7 @@ pub(super) async fn run_with_key<F: Future<Output = Response>>(
             call.facts.plain_http =
                 by_gateway && request.headers().contains_key(dfs_proto::plain_http::HEADER);
             transport::admit_user(request.extensions(), call.principal());
-            let mut response = next(Arc::new(call), request).await;
+            let mut response = next(call, request).await;
             if wants_members {
                 let named = members::to_header(&addresses(operations));
                 if let Ok(value) = HeaderValue::from_str(&named) {

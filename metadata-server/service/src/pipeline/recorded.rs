@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::extract::{Request, State};
 use axum::response::Response;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use dfs_proto::status::{refusal_in, to_status};
 use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
@@ -152,19 +152,28 @@ impl Noted {
     }
 
     fn record(&self, call: &Call, error: Option<&DfsError>, unix_ms: u64) -> v1::AuditRecord {
+        // The three ids share one buffer. Each by itself would take an allocation, and another when it is encoded.
+        let mut ids = BytesMut::with_capacity(3 * 16);
+        let mut shared = |id: &[u8; 16]| {
+            ids.extend_from_slice(id);
+            ids.split().freeze()
+        };
         // Ids of our clients have 16 bytes, and take less room like this.
-        let id = from_hex::<16>(self.request_id()).map_or_else(Vec::new, Vec::from);
+        let id = from_hex::<16>(self.request_id()).map_or_else(Bytes::new, |id| shared(&id));
         let mut record = v1::AuditRecord {
             unix_ms,
             asked: Some(self.asked(&id)),
-            request_id: id.into(),
+            request_id: id,
             error: error.map_or(0, |error| error.code as u32),
             ..Default::default()
         };
         match &call.who {
-            Who::Principal(principal, _) => {
-                record.principal_id = principal.to_vec().into();
-                record.credential_id = call.credential_to_name();
+            Who::Principal(principal, credential) => {
+                record.principal_id = shared(&principal.0);
+                // The first API key of a principal is not named.
+                if credential.0 != principal.0 {
+                    record.credential_id = shared(&credential.0);
+                }
             }
             Who::Node(node) => record.node_id = node.to_string(),
         }
