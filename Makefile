@@ -27,10 +27,13 @@ reset: ## delete the cluster's data, after asking (YES=1 answers)
 doctor: ## check what a build needs, install it if allowed
 	@scripts/doctor.sh
 
-build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/ (QUICK=1: the quick build)
+build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/ (QUICK=1: the quick build; PGO=1: guided by a profile)
 	@scripts/build.sh $(if $(filter 1,$(QUICK)),--quick)
 
-dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart and their checksums into ./dist/ (IPFS=1: with the bridge)
+# What is shipped, and what the published figures measure, is guided by a profile (scripts/pgo.sh), unless PGO=0.
+dist images bench-peers: export PGO ?= 1
+
+dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart, an SBOM and their checksums into ./dist/ (IPFS=1: with the bridge)
 	@scripts/dist.sh
 
 images: $(if $(DFS_BIN_DIR),,build) ## container images with the same programs as the packages of make dist
@@ -79,7 +82,7 @@ model-check: doctor ## every interleaving of the storage protocol in small clust
 coverage: doctor ## how much of the code that keeps data the tests run
 	@scripts/coverage.sh
 
-lint: doctor ## formatting, clippy, shell scripts, Python, the console, licences, dependencies that nothing uses
+lint: doctor ## formatting, clippy, shell scripts, workflows, Python, the console, licences, advisories, unused dependencies
 	@scripts/lint.sh
 
 fmt: ## format the code

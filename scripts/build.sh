@@ -8,7 +8,8 @@
 #   scripts/build.sh --quick [NAME..]   the quick build, which the tests share, in place of the release build
 #   scripts/build.sh chaos              the scenarios, and in ./bin/test/ the programs that they run; always quick
 #
-# With WEBRTC=1 the bridge can listen on WebRTC-direct.
+# With WEBRTC=1 the bridge can listen on WebRTC-direct. With PGO=1 a release build of the other programs is guided by a
+# profile (scripts/pgo.sh).
 #
 # What only a debugger needs (line numbers, types) goes into NAME.debug beside the program, where gdb and the backtrace of
 # a panic find it. The programs run without these files, and are half as large.
@@ -63,16 +64,27 @@ compile() { # NAME...
   fi
 }
 
+case ${PGO:-0} in
+  0 | 1) ;;
+  *) die "PGO=$PGO: write 1 or 0" ;;
+esac
 use_target
 if [ "$profile" = release ]; then limit_jobs "$release_job_mib"; fi
 cd "$here"
 stage "1/2 RocksDB"
 use_rocksdb "$profile"
 stage "2/2 ${names[*]}"
-compile "${names[@]}"
+guided=''
+if [ "$profile" = release ] && [ "${PGO:-0}" = 1 ] && [ "${names[*]}" != ipfs-bridge ]; then
+  guided=$("$here/scripts/pgo.sh")
+  if [[ " ${names[*]} " == *" ipfs-bridge "* ]]; then compile ipfs-bridge; fi
+else
+  compile "${names[@]}"
+fi
 
 install_program() { # NAME FOLDER
   local built=$CARGO_TARGET_DIR/$profile/$1 bin=$2 work
+  if [ -n "$guided" ] && [ "$1" != ipfs-bridge ]; then built=$guided/$1; fi
   mkdir -p "$bin"
   # A program in ./bin has the time of the build that it is from.
   if [ ! "$bin/$1" -ot "$built" ] && [ ! "$bin/$1" -nt "$built" ]; then return 0; fi

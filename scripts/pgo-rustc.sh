@@ -1,0 +1,16 @@
+#!/usr/bin/env bash
+# scripts/pgo.sh has cargo call the compiler through this. It adds `-C $PGO_FLAG` for our crates and for $PGO_LIBRARIES, if they
+# are optimized for speed: not for the copies that build scripts use. Each program gets it too, and so writes its counts.
+ours=''
+if [[ $1 == */scripts/rustc.sh ]]; then ours=1; fi
+if [[ -n $ours || " $PGO_LIBRARIES " == *" ${CARGO_PKG_NAME:-?} "* ]]; then
+  if [[ " $* " == *" opt-level=3 "* || -n ${CARGO_BIN_NAME:-} ]]; then
+    # Programs that only count need neither line numbers nor speed. The counters are placed before these options apply.
+    if [[ $PGO_FLAG == profile-generate=* ]]; then
+      set -- "$@" -C debuginfo=0 -C llvm-args=-inline-threshold=0 -C llvm-args=-inlinehint-threshold=25
+      set -- "$@" -C llvm-args=-fast-isel -C llvm-args=-optimize-regalloc=false
+    fi
+    exec "$@" -C "$PGO_FLAG"
+  fi
+fi
+exec "$@"
