@@ -9,7 +9,7 @@ use dfs_types::Position;
 use crate::kv::{Space, WriteSet};
 use crate::rows::chunks::Chunks;
 use crate::rows::meta::{AppliedMeta, Field};
-use crate::rows::{self, ChunkKey, KeyBytes};
+use crate::rows::{self, ChunkKey};
 
 /// 7 MiB at most. The leader reads the journal every second.
 const CAPACITY: usize = 1 << 17;
@@ -58,7 +58,7 @@ impl ChunkJournal {
 }
 
 fn last_position(writes: &WriteSet) -> Option<u64> {
-    let key = KeyBytes::of::<AppliedMeta>(&Field);
+    let key = rows::key_bytes::<AppliedMeta>(&Field);
     let (_, applied) = rows::decode::<AppliedMeta>(&key, writes.get(Space::State, &key)??).ok()?;
     Some(applied.position)
 }
