@@ -35,9 +35,9 @@ pub struct ReadIndex {
     peers: Peers,
     /// For the response of a follower.
     patience: Duration,
-    /// The other members, and the entry that made them the members.
+    /// The other members, under this vote and membership. Between two terms a member's `Peer` may have been replaced.
     followers: BTreeMap<u64, Arc<Follower>>,
-    membership: Option<LogId>,
+    scope: Option<LeaseScope>,
     ranking: Ranking,
     lease: Option<LeaderLease>,
 }
@@ -45,7 +45,7 @@ pub struct ReadIndex {
 impl ReadIndex {
     pub fn new(lead: Arc<LeadCache>, peers: Peers, patience: Duration, lease: Option<LeaderLease>) -> Self {
         let (followers, ranking) = (BTreeMap::new(), Ranking::default());
-        Self { lead, peers, patience, followers, membership: None, ranking, lease }
+        Self { lead, peers, patience, followers, scope: None, ranking, lease }
     }
 
     /// What was committed at some moment during this call, after which a quorum still followed this server. None: that could
@@ -58,7 +58,7 @@ impl ReadIndex {
             return Some(committed);
         }
         let me = vote.leader_id.node_id;
-        self.update_followers(me, &members);
+        self.update_followers(scope, &members);
         let (followers, patience) = (&self.followers, self.patience);
         let promises = self.lease.as_ref().map(|_| Arc::new(Mutex::new(BTreeMap::<u64, Duration>::new())));
         let ask = |target: u64| {
@@ -84,17 +84,17 @@ impl ReadIndex {
         Some(committed)
     }
 
-    fn update_followers(&mut self, me: u64, members: &StoredMembership) {
-        if self.membership.is_some() && self.membership == *members.log_id() {
+    fn update_followers(&mut self, scope: LeaseScope, members: &StoredMembership) {
+        if self.scope == Some(scope) {
             return;
         }
         let peers = &self.peers;
         let follower = |target: u64, node: &Node| {
             Arc::new(Follower { peers: peers.clone(), peer: peers.peer(target), target, node: node.clone() })
         };
-        let others = members.nodes().filter(|(target, _)| **target != me);
+        let others = members.nodes().filter(|(target, _)| **target != scope.vote.leader_id.node_id);
         self.followers = others.map(|(target, node)| (*target, follower(*target, node))).collect();
-        self.membership = *members.log_id();
+        self.scope = Some(scope);
     }
 }
 
