@@ -8,7 +8,7 @@ use dfs_proto::v1::Redundancy;
 use dfs_types::{DfsError, ErrorCode};
 use metrics::{counter, gauge, histogram};
 use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
-use server_kit::metrics::Metric;
+use server_kit::metrics::{Metric, Series};
 use tokio::time::Instant;
 
 use crate::store::Usage;
@@ -139,7 +139,7 @@ pub fn begin() {
 }
 
 /// The data calls that are counted and timed alike.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Call {
     Put,
     Get,
@@ -167,43 +167,48 @@ pub static TRAFFIC: LazyLock<TrafficMeter> = LazyLock::new(TrafficMeter::default
 
 /// Counts one call when it ends, with its outcome: `ok` or the error's code.
 pub fn call_finished(call: Call, started: Instant, bytes: u64, error: Option<ErrorCode>) {
-    // Labels that are all literals take no allocation.
-    match (call, error) {
-        (Call::Put, None) => {
-            counter!("fs_chunk_calls_total", "call" => "put", "outcome" => "ok").increment(1);
-            counter!("fs_chunk_bytes_total", "call" => "put").increment(bytes);
-            TRAFFIC.received(bytes);
+    static CALLS: Series<(Call, &str), CallSeries> = Series::new();
+    let (outcome, took) = (error.map_or("ok", ErrorCode::as_str), started.elapsed());
+    let register = || CallSeries {
+        calls: counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => outcome),
+        bytes: error.is_none().then(|| counter!("fs_chunk_bytes_total", "call" => call.as_str())),
+        seconds: match call {
+            Call::Put => histogram!("fs_upload_duration_seconds"),
+            Call::Get => histogram!("fs_download_duration_seconds"),
+            Call::Copy | Call::Merge | Call::Rebuild | Call::Split => {
+                histogram!("fs_replication_latency_seconds", "kind" => call.as_str())
+            }
+        },
+    };
+    CALLS.with(&(call, outcome), register, |series| {
+        series.calls.increment(1);
+        series.seconds.record(took);
+        if let Some(moved) = &series.bytes {
+            moved.increment(bytes);
         }
-        (Call::Get, None) => {
-            counter!("fs_chunk_calls_total", "call" => "get", "outcome" => "ok").increment(1);
-            counter!("fs_chunk_bytes_total", "call" => "get").increment(bytes);
-            TRAFFIC.sent(bytes);
-        }
-        (_, None) => {
-            counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => "ok").increment(1);
-            counter!("fs_chunk_bytes_total", "call" => call.as_str()).increment(bytes);
-        }
-        (_, Some(code)) => {
-            counter!("fs_chunk_calls_total", "call" => call.as_str(), "outcome" => code.as_str())
-                .increment(1);
-        }
-    }
-    let took = started.elapsed();
+    });
     if matches!(call, Call::Put | Call::Get) {
         TRAFFIC.request(error.map_or(200, ErrorCode::http_status), took);
     }
-    match call {
-        Call::Put => histogram!("fs_upload_duration_seconds").record(took),
-        Call::Get => histogram!("fs_download_duration_seconds").record(took),
-        Call::Copy | Call::Merge | Call::Rebuild | Call::Split => {
-            histogram!("fs_replication_latency_seconds", "kind" => call.as_str()).record(took);
-        }
+    match (call, error) {
+        (Call::Put, None) => TRAFFIC.received(bytes),
+        (Call::Get, None) => TRAFFIC.sent(bytes),
+        _ => {}
     }
+}
+
+/// The handles for one call and outcome.
+struct CallSeries {
+    calls: metrics::Counter,
+    /// None for a failure.
+    bytes: Option<metrics::Counter>,
+    seconds: metrics::Histogram,
 }
 
 /// From the last byte handed to the store until it said durable.
 pub fn sync_finished(took: Duration) {
-    histogram!("fs_storage_sync_duration_seconds").record(took);
+    static SECONDS: Series<(), metrics::Histogram> = Series::new();
+    SECONDS.with(&(), || histogram!("fs_storage_sync_duration_seconds"), |seconds| seconds.record(took));
 }
 
 /// Counts the bytes that the Unix socket has received and sent.
@@ -256,7 +261,9 @@ pub fn heartbeat_failed() {
 
 /// From when this node was done with a put until those behind it answered.
 pub fn forwarded(waited: Duration) {
-    histogram!("fs_replication_latency_seconds", "kind" => "forward").record(waited);
+    static SECONDS: Series<(), metrics::Histogram> = Series::new();
+    let register = || histogram!("fs_replication_latency_seconds", "kind" => "forward");
+    SECONDS.with(&(), register, |seconds| seconds.record(waited));
 }
 
 /// Only the leader can tell: no node knows who else has its chunks.
@@ -276,7 +283,8 @@ fn replication_factor(actual: f64, target: f64) {
 }
 
 pub fn group_committed(changes: usize) {
-    histogram!("fs_storage_group_changes").record(changes as f64);
+    static CHANGES: Series<(), metrics::Histogram> = Series::new();
+    CHANGES.with(&(), || histogram!("fs_storage_group_changes"), |groups| groups.record(changes as f64));
 }
 
 pub fn compacted(freed: u64) {
