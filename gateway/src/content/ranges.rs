@@ -61,8 +61,8 @@ impl ByteRange {
 /// # Errors
 /// [`Fault::Malformed`].
 pub fn check_whole(headers: &HeaderMap, length: Option<u64>) -> Result<(), Fault> {
-    let whole = length.and_then(|length| Some(format!("bytes 0-{}/{length}", length.checked_sub(1)?)));
-    if headers.get_all(CONTENT_RANGE).iter().all(|range| whole.as_ref().is_some_and(|whole| range == whole)) {
+    let whole = || length.and_then(|length| Some(format!("bytes 0-{}/{length}", length.checked_sub(1)?)));
+    if headers.get_all(CONTENT_RANGE).iter().all(|range| whole().is_some_and(|whole| *range == whole)) {
         return Ok(());
     }
     Err(Fault::malformed("an upload cannot be continued with content-range: send the whole file"))
