@@ -4,7 +4,6 @@
 //! Crash promise: a call is answered `Ok` only after all segments with its records were synced. The index is written between
 //! the two, so a row proves that its record is durable.
 
-use std::io;
 use std::sync::Arc;
 
 use super::Core;
@@ -13,6 +12,14 @@ use crate::store::disk::DiskFile;
 use crate::store::index::{IndexBatch, IndexError};
 use crate::store::{ChunkKey, StoreError};
 use crate::telemetry;
+
+/// One fsync of a round.
+struct SegmentSync {
+    id: u32,
+    file: Arc<dyn DiskFile>,
+    /// The last sequence that was written before it.
+    covers: u64,
+}
 
 impl Core {
     /// Waits until the records of `effect` are durable and `effect` is in the index. The caller holds `key`, and this releases
@@ -53,21 +60,19 @@ impl Core {
         state.leading = true;
         let round = std::mem::take(&mut state.pending);
         telemetry::group_committed(round.len());
-        let mut files: Vec<(u32, Arc<dyn DiskFile>, u64, io::Result<()>)> = Vec::new();
-        for id in round.iter().flat_map(|pending| &pending.segments) {
-            if let Err(at) = files.binary_search_by_key(id, |(id, ..)| *id) {
-                let segment = state.segment(*id);
+        let mut syncs: Vec<SegmentSync> = Vec::new();
+        for &id in round.iter().flat_map(|pending| &pending.segments) {
+            if let Err(at) = syncs.binary_search_by_key(&id, |sync| sync.id) {
+                let segment = state.segment(id);
                 let file = segment.file.clone().expect("an unsealed segment's file is open");
-                files.insert(at, (*id, file, segment.next_sequence - 1, Ok(())));
+                syncs.insert(at, SegmentSync { id, file, covers: segment.next_sequence - 1 });
             }
         }
         drop(state);
-        for (_, file, _, result) in &mut files {
-            *result = file.sync();
-        }
+        let synced: Vec<_> = syncs.into_iter().map(|sync| (sync.id, sync.covers, sync.file.sync())).collect();
 
         let mut state = self.lock();
-        for (id, _, covers, result) in files {
+        for (id, covers, result) in synced {
             match result {
                 Ok(()) if state.segment(id).phase != Phase::Poisoned => {
                     let segment = state.segment(id);
