@@ -19,6 +19,7 @@ const POOLED_BYTES: usize = 48 << 20;
 /// Does what the command line says.
 pub fn run() -> ExitCode {
     chunk_format::buffers::keep_buffers(POOLED_BYTES);
+    crate::allocator::keep_freed_memory();
     server_kit::program::run(serve)
 }
 
