@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
+use bytes::Bytes;
 use dfs_proto::status::from_status;
 use dfs_proto::{Question, v1};
-use dfs_types::ids::hex;
-use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
+use dfs_types::{DfsError, ErrorCode};
 use futures::future::BoxFuture;
 use tokio::time::timeout;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -13,7 +13,7 @@ use tonic::metadata::{Ascii, MetadataValue};
 use crate::awake::Deadline;
 use crate::configured_key::ConfiguredKey;
 use crate::dial::Dials;
-use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
+use crate::outgoing::{AnyAnswer, Encoded, name_caller, new_call_id, outgoing};
 use crate::retry::{Backoff, LATE, Verdict, attempt_time, found_no_member, judge, unserved};
 use crate::servers::Servers;
 use crate::session::SessionFile;
@@ -28,9 +28,11 @@ pub(crate) enum Credential {
     Signed(Box<Signed>),
 }
 
+pub(crate) const BEARER: &str = "Bearer ";
+
 /// The value of the header `authorization`.
 pub(crate) fn header(token: &str) -> Result<MetadataValue<Ascii>> {
-    let mut value = MetadataValue::try_from(format!("Bearer {token}")).map_err(|_| {
+    let mut value = MetadataValue::try_from(Bytes::from([BEARER, token].concat())).map_err(|_| {
         DfsError::new(ErrorCode::InvalidArgument, "the API key has characters that cannot be in a key")
     })?;
     value.set_sensitive(true);
@@ -100,7 +102,7 @@ impl Credential {
             Self::Configured(key) => return Ok(Some(key.read().await).filter(|key| key != refused)),
             Self::None | Self::ApiKey(_) => return Ok(None),
         };
-        let refused = refused.to_str().unwrap_or_default().trim_start_matches("Bearer ");
+        let refused = refused.to_str().unwrap_or_default().trim_start_matches(BEARER);
         Self::renewed(file, Some(refused), dials, servers, deadline).await.map(Some)
     }
 
@@ -149,7 +151,7 @@ async fn try_servers(
     request: &Encoded,
     answer: &mut dyn AnyAnswer,
 ) -> Result<()> {
-    let id = hex(&OsEntropy.array::<16>());
+    let id = new_call_id();
     let mut backoff = Backoff::new();
     let mut attempts = 0usize;
     loop {

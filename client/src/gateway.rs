@@ -11,7 +11,6 @@ use transport::Tls;
 
 use crate::client::Inner;
 use crate::credential::{Credential, ask};
-use crate::rpc::Rpc;
 use crate::signed::Signed;
 use crate::{Client, Config, Result};
 
@@ -97,15 +96,9 @@ impl Client {
 
     fn derived(&self, credential: Credential, plain_http: bool, caller_address: Option<IpAddr>) -> Self {
         let Inner { config, rpc, dials, longest, awake, pace } = &*self.inner;
-        let batcher = rpc.batcher.clone();
-        let mut rpc = Rpc::new(Arc::clone(&rpc.servers), credential, longest.clone(), awake.clone());
-        (rpc.plain_http, rpc.caller_address, rpc.batcher) = (plain_http, caller_address, batcher);
-        if rpc.is_of_gateway() {
-            rpc.hints = Arc::clone(&self.inner.rpc.hints);
-        }
         let inner = Inner {
             config: Arc::clone(config),
-            rpc,
+            rpc: rpc.derived(credential, plain_http, caller_address),
             dials: Arc::clone(dials),
             longest: longest.clone(),
             awake: awake.clone(),

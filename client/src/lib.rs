@@ -63,6 +63,7 @@ mod rpc;
 mod servers;
 pub mod session;
 mod signed;
+mod tries;
 mod watch;
 
 pub use admission::{RateLimit, Reservation};

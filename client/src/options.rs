@@ -38,10 +38,13 @@ impl FileRef {
         self
     }
 
-    pub(crate) fn selector(&self) -> Result<v1::FileSelector> {
-        let by = match &self.by {
-            // Checked here so that a bad name costs no round trip.
-            By::Path(path) => v1::file_selector::By::Path(path.parse::<DfsPath>()?.to_string()),
+    pub(crate) fn selector(self) -> Result<v1::FileSelector> {
+        let by = match self.by {
+            By::Path(path) => {
+                // Checked here so that a bad name costs no round trip.
+                let checked = path.parse::<DfsPath>()?;
+                v1::file_selector::By::Path(if path.starts_with('/') { path } else { checked.to_text() })
+            }
             By::Id(id) => v1::file_selector::By::FileId(id.to_vec().into()),
         };
         Ok(v1::FileSelector { by: Some(by), version: self.version })

@@ -4,17 +4,23 @@
 //! There are about a hundred methods, and the code that sends a request, waits and tries again is large. So it knows only
 //! encoded messages, and is compiled once instead of for each method.
 
+use std::io::Write as _;
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::codec::{self, EncodedCodec};
-use dfs_proto::{Answer, Question, v1};
+use dfs_proto::{Answer, Question, codec, unary, v1};
+use dfs_types::ids::hex;
 use dfs_types::limits::DATA_MESSAGE_BYTES;
-use tonic::client::Grpc;
-use tonic::codegen::http::uri::PathAndQuery;
+use dfs_types::{BufferedEntropy, Entropy as _};
+use tonic::codegen::http::{HeaderName, HeaderValue};
 use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use transport::MultiplexedChannel;
+
+/// A header that is inserted under a `&str` gets a copy of its name.
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
+const TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
 /// Lists and read plans with long keys can be larger than the default of 4 MiB.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
@@ -54,10 +60,7 @@ impl Encoded {
         message: Request<Bytes>,
     ) -> Result<Response<Bytes>, Status> {
         let is_small = self.message.len() <= DATA_MESSAGE_BYTES && SMALL_CALLS.contains(&self.path);
-        let mut grpc = Grpc::new(channel.for_call(is_small)).max_decoding_message_size(MAX_ANSWER_BYTES);
-        let ready = grpc.ready().await;
-        ready.map_err(|error| Status::unknown(format!("Service was not ready: {error}")))?;
-        grpc.unary(message, PathAndQuery::from_static(self.path), EncodedCodec).await
+        unary::call(channel.for_call(is_small), self.path, message, MAX_ANSWER_BYTES).await
     }
 }
 
@@ -74,12 +77,29 @@ impl<A: Answer> AnyAnswer for A {
     }
 }
 
+/// What servers write into their logs about a call. It is no secret.
+pub(crate) fn new_call_id() -> String {
+    hex(&BufferedEntropy.array::<16>())
+}
+
 pub(crate) fn outgoing<M>(message: M, request_id: &str) -> Request<M> {
     let mut request = Request::new(message);
-    let id = MetadataValue::try_from(request_id).expect("hex is ASCII");
-    request.metadata_mut().insert("x-request-id", id);
+    let id = HeaderValue::from_str(request_id).expect("hex is ASCII");
+    request.metadata_mut().as_mut().insert(REQUEST_ID, id);
     traces::inject(request.metadata_mut().as_mut());
     request
+}
+
+/// As `Request::set_timeout`, with one allocation for the timeouts that gRPC's eight digits hold as microseconds.
+pub(crate) fn set_timeout(request: &mut Request<Bytes>, time: Duration) {
+    let mut text = [0; 9];
+    let mut free = &mut text[..];
+    if write!(free, "{}u", time.as_micros()).is_err() {
+        return request.set_timeout(time);
+    }
+    let unused = free.len();
+    let value = HeaderValue::from_bytes(&text[..text.len() - unused]).expect("digits are ASCII");
+    request.metadata_mut().as_mut().insert(TIMEOUT, value);
 }
 
 pub(crate) fn name_caller(request: &mut Request<Bytes>, address: Option<IpAddr>) {
@@ -92,6 +112,17 @@ pub(crate) fn name_caller(request: &mut Request<Bytes>, address: Option<IpAddr>)
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_timeout_has_at_most_eight_digits() {
+        for (micros, text) in
+            [(0, "0u"), (15_000_000, "15000000u"), (99_999_999, "99999999u"), (100_000_000, "100000m")]
+        {
+            let mut request = Request::new(Bytes::new());
+            set_timeout(&mut request, Duration::from_micros(micros));
+            assert_eq!(request.metadata().get("grpc-timeout").unwrap(), text);
+        }
+    }
 
     #[test]
     fn a_call_is_named_by_its_method_and_carries_its_id() {

@@ -16,16 +16,15 @@ use std::time::Duration;
 
 use dfs_proto::status::from_status;
 use dfs_proto::{Question as _, codec, v1};
-use dfs_types::ids::hex;
 use dfs_types::limits::{FOLLOWER_BACKOFF_MS, FOLLOWER_READ_MS, KIB, MAX_BATCHED_READS, READ_BATCH_WAIT_MS};
-use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
+use dfs_types::{DfsError, ErrorCode};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 
 use crate::Result;
 use crate::dial::Dials;
-use crate::outgoing::{Encoded, outgoing};
+use crate::outgoing::{Encoded, new_call_id, outgoing};
 use crate::retry::LATE;
 use crate::servers::Servers;
 
@@ -222,7 +221,7 @@ impl ReadBatcher {
         limit: Duration,
     ) -> Result<Vec<v1::BatchedOutcome>> {
         let request = Encoded::of(&v1::ReadBatchRequest { reads });
-        let mut message = outgoing(request.message.clone(), &hex(&OsEntropy.array::<16>()));
+        let mut message = outgoing(request.message.clone(), &new_call_id());
         message.set_timeout(limit);
         let Ok(answer) = timeout(limit, request.send(self.dials.metadata(address)?, message)).await else {
             self.dials.suspect_metadata(address);

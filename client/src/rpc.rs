@@ -2,32 +2,35 @@
 //! request id in all tries, so the service makes it at most once.
 
 use std::net::IpAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dfs_proto::status::to_status;
 use dfs_proto::{Question, members, plain_http, v1};
-use dfs_types::ids::hex;
-use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy, RequestId, SystemClock};
-use futures::StreamExt as _;
+use dfs_types::{DfsError, ErrorCode, OsEntropy, RequestId, SystemClock};
 use futures::future::BoxFuture;
-use futures::stream::FuturesUnordered;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
+use tonic::codegen::http::{HeaderName, HeaderValue};
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::{Request, Response, Status};
+use tracing::{Instrument as _, Span};
 
 use crate::Result;
 use crate::awake::{Awake, Deadline};
 use crate::credential::{Credential, ask};
 use crate::dial::Dials;
 use crate::longest::Longest;
-use crate::outgoing::{AnyAnswer, Encoded, name_caller, outgoing};
+use crate::outgoing::{AnyAnswer, Encoded, name_caller, new_call_id, outgoing, set_timeout};
 use crate::read_batch::{ReadBatcher, Route};
 use crate::retry::{Backoff, DOUBTFUL, LATE, Verdict, attempt_time, due, found_no_member, judge, unserved};
 use crate::servers::Servers;
 use crate::signed::Signed;
+use crate::tries::Tries;
 use crate::watch::ChangeHints;
+
+const PLAIN_HTTP: HeaderName = HeaderName::from_static(plain_http::HEADER);
 
 /// What became of one try.
 struct Ended {
@@ -65,6 +68,20 @@ impl Rpc {
             credential,
             longest,
             awake,
+        }
+    }
+
+    /// For another caller, with the same servers.
+    pub fn derived(&self, credential: Credential, plain_http: bool, caller_address: Option<IpAddr>) -> Self {
+        Self {
+            servers: Arc::clone(&self.servers),
+            plain_http,
+            caller_address,
+            batcher: self.batcher.clone(),
+            hints: if self.is_of_gateway() { Arc::clone(&self.hints) } else { Arc::default() },
+            credential,
+            longest: self.longest.clone(),
+            awake: self.awake.clone(),
         }
     }
 
@@ -123,7 +140,7 @@ impl Rpc {
     ) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let _timing = self.longest.time();
-            let id = hex(&OsEntropy.array::<16>());
+            let id = new_call_id();
             let deadline = self.awake.deadline(patience);
             let _in_flight = match timeout(patience, self.route(&id, request)).await {
                 Ok(Route::Alone(in_flight)) => in_flight,
@@ -197,7 +214,7 @@ impl Rpc {
         }
         // This id is written into logs and traces. That of the change must not be there, because an API key is computed
         // from the id of the change that makes it.
-        let id = hex(&OsEntropy.array::<16>());
+        let id = new_call_id();
         let mut redrawn = false;
         loop {
             // Ids are in order of time. The metadata service keeps the result of each request for a while, and that is
@@ -230,7 +247,7 @@ impl Rpc {
     }
 
     async fn learn_position(&self, dials: &Dials, deadline: &Deadline) -> Result<()> {
-        let id = hex(&OsEntropy.array::<16>());
+        let id = new_call_id();
         let request = Encoded::of(&v1::ListBucketsRequest { cursor: String::new(), limit: 1 });
         let mut buckets = v1::ListBucketsResponse::default();
         let refusal = match self.attempts(dials, deadline, &id, &request, &mut buckets).await.0 {
@@ -246,15 +263,28 @@ impl Rpc {
         Ok(())
     }
 
+    /// All tries of a call are one span in a trace. Without traces, a gateway logs them in the span of its caller's request.
+    fn attempts<'a>(
+        &'a self,
+        dials: &'a Dials,
+        deadline: &'a Deadline,
+        request_id: &'a str,
+        request: &'a Encoded,
+        answer: &'a mut dyn AnyAnswer,
+    ) -> impl Future<Output = (Result<()>, bool)> + 'a {
+        let span = match self.is_of_gateway() && !traces::on() {
+            true => Span::none(),
+            false => {
+                tracing::info_span!("call", otel.name = request.name(), otel.kind = "client", request_id)
+            }
+        };
+        self.try_until(dials, deadline, request_id, request, answer).instrument(span)
+    }
+
     /// Tries until an answer is final or the deadline has passed. A try that is late goes on while the next one asks
-    /// another server, and the first answer counts: the server may only be slow, or wait for a leader by itself. All
-    /// tries are one span in a trace. The flag says whether some try may have made the change although no answer came.
-    #[tracing::instrument(
-        name = "call",
-        skip_all,
-        fields(otel.name = request.name(), otel.kind = "client", request_id = request_id)
-    )]
-    async fn attempts(
+    /// another server, and the first answer counts: the server may only be slow, or wait for a leader by itself. The flag says
+    /// whether some try may have made the change although no answer came.
+    async fn try_until(
         &self,
         dials: &Dials,
         deadline: &Deadline,
@@ -270,21 +300,25 @@ impl Rpc {
             Err(error) => return (Err(error), false),
         };
         let mut replaced = false;
-        let mut tries = FuturesUnordered::new();
+        let slot = pin!(None);
+        let mut tries = Tries::new(slot);
         // The places of the addresses that have not answered yet, and the newest of them if it is not late yet.
         let mut asked: Vec<usize> = Vec::new();
         let mut newest = None;
         let mut next = Instant::now();
-        let mut last = unserved(DfsError::new(ErrorCode::Timeout, "no answer in time"));
+        let mut last = None;
         loop {
             let remaining = deadline.remaining();
             if remaining.is_zero() {
-                return (Err(last), ambiguous || !asked.is_empty());
+                return (Err(last.unwrap_or_else(|| unserved(no_answer()))), ambiguous || !asked.is_empty());
             }
             let may_ask = asked.len() < self.servers.count().max(2);
+            // One timer for the next try and for the deadline.
+            let end = Instant::now() + remaining;
+            let wake = if may_ask { next.min(end) } else { end };
             tokio::select! {
                 biased;
-                Some(ended) = tries.next(), if !asked.is_empty() => {
+                ended = tries.next_ended() => {
                     let Ended { place, address, is_silent, outcome } = ended;
                     asked.retain(|other| *other != place);
                     newest = newest.filter(|other| *other != place);
@@ -320,13 +354,16 @@ impl Rpc {
                         self.servers.silence();
                     }
                     tracing::debug!(address, request_id, attempt, code = %error.code, error = %error.message, "call failed");
-                    last = unserved(error).context(format!("metadata server {address} (attempt {attempt})"));
+                    last = Some(unserved(error).context(format!("metadata server {address} (attempt {attempt})")));
                     // Another address may answer at once, so there is a pause only when all of them have failed.
                     let pause = backoff.pause();
                     let all_failed = (attempt as usize).is_multiple_of(self.servers.count()) || attempt > 8;
                     next = Instant::now() + if all_failed { pause } else { Duration::ZERO };
                 }
-                () = due(next), if may_ask => {
+                () = due(wake) => {
+                    if !may_ask || next > end {
+                        continue;
+                    }
                     if let Some(late) = newest {
                         // It may have been run.
                         ambiguous = true;
@@ -335,18 +372,18 @@ impl Rpc {
                         self.servers.silence();
                     }
                     let place = self.servers.next_place(&asked);
+                    let address = self.servers.address(place);
+                    let is_doubtful = self.servers.is_doubtful(&address);
                     let time = attempt_time(remaining);
                     let mut message = outgoing(request.message.clone(), request_id);
-                    message.set_timeout(time);
+                    set_timeout(&mut message, time);
                     message.metadata_mut().insert("authorization", authorization.clone());
-                    tries.push(self.attempt(dials, place, request, message, time));
+                    tries.push(self.attempt(dials, place, address, request, message, time));
                     asked.push(place);
                     newest = Some(place);
                     attempt += 1;
-                    let is_doubtful = self.servers.is_doubtful(&self.servers.address(place));
                     next = Instant::now() + if is_doubtful { DOUBTFUL } else { LATE };
                 }
-                () = sleep(remaining) => {}
             }
         }
     }
@@ -355,11 +392,11 @@ impl Rpc {
         &self,
         dials: &Dials,
         place: usize,
+        address: String,
         request: &Encoded,
         mut message: Request<Bytes>,
         time: Duration,
     ) -> Ended {
-        let address = self.servers.address(place);
         let channel = match dials.metadata(&address) {
             Ok(channel) => channel,
             Err(error) => {
@@ -367,7 +404,7 @@ impl Rpc {
             }
         };
         if self.plain_http {
-            message.metadata_mut().insert(plain_http::HEADER, MetadataValue::from_static("1"));
+            message.metadata_mut().as_mut().insert(PLAIN_HTTP, HeaderValue::from_static("1"));
         }
         name_caller(&mut message, self.caller_address);
         if self.servers.wants_members() {
@@ -386,8 +423,12 @@ impl Rpc {
                 (false, Ok(answer.into_inner()))
             }
             Ok(Err(status)) => (found_no_member(&status), Err(judge(&status))),
-            Err(_) => (true, Err(Verdict::Ambiguous(DfsError::new(ErrorCode::Timeout, "no answer in time")))),
+            Err(_) => (true, Err(Verdict::Ambiguous(no_answer()))),
         };
         Ended { place, address, is_silent, outcome }
     }
+}
+
+fn no_answer() -> DfsError {
+    DfsError::new(ErrorCode::Timeout, "no answer in time")
 }

@@ -9,38 +9,37 @@ use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 
 use crate::Result;
 use crate::awake::Deadline;
-use crate::credential::{ask, header};
+use crate::credential::{BEARER, ask, header};
 use crate::dial::Dials;
 use crate::servers::Servers;
 
 pub(crate) struct Signed {
-    request: AdmitRequest,
-    /// The same, as a credential.
+    /// The request, as a credential.
     shown: MetadataValue<Ascii>,
-    admitted: OnceLock<Admitted>,
-}
-
-/// What a metadata server has said about it.
-struct Admitted {
-    answer: AdmitResponse,
-    /// None: it is refused.
-    ticket: Option<MetadataValue<Ascii>>,
+    /// What a metadata server has said about it.
+    admitted: OnceLock<AdmitResponse>,
 }
 
 impl Signed {
     /// None if it is too long to go along.
     pub fn new(request: &AdmitRequest) -> Option<Self> {
         let shown = header(&signed::to_credential(request)?).ok()?;
-        Some(Self { request: request.clone(), shown, admitted: OnceLock::new() })
+        Some(Self { shown, admitted: OnceLock::new() })
     }
 
     /// What the next call shows.
     pub fn present(&self) -> MetadataValue<Ascii> {
-        self.ticket().unwrap_or(&self.shown).clone()
+        self.ticket().unwrap_or_else(|| self.shown.clone())
     }
 
-    fn ticket(&self) -> Option<&MetadataValue<Ascii>> {
-        self.admitted.get()?.ticket.as_ref()
+    /// None until it is admitted, and if it is refused. Most requests make no second call, so this is not kept as a header.
+    fn ticket(&self) -> Option<MetadataValue<Ascii>> {
+        header(&self.answer().filter(|answer| !answer.ticket.is_empty())?.ticket).ok()
+    }
+
+    fn request(&self) -> AdmitRequest {
+        let credential = self.shown.to_str().ok().and_then(|shown| shown.strip_prefix(BEARER));
+        credential.and_then(signed::from_credential).expect("invariant: a credential reads back")
     }
 
     /// A ticket, after a server has refused what was shown. Servers of an older release take nothing along, and refuse it like
@@ -54,13 +53,13 @@ impl Signed {
         deadline: &Deadline,
     ) -> Result<Option<MetadataValue<Ascii>>> {
         if self.admitted.get().is_none() {
-            self.keep(ask(dials, servers, deadline, self.request.clone()).await?);
+            self.keep(ask(dials, servers, deadline, self.request()).await?);
         }
         Ok(self.other_than(refused))
     }
 
     fn other_than(&self, refused: &MetadataValue<Ascii>) -> Option<MetadataValue<Ascii>> {
-        self.ticket().filter(|ticket| *ticket != refused).cloned()
+        self.ticket().filter(|ticket| ticket != refused)
     }
 
     /// Looks into the headers of an answer.
@@ -73,20 +72,26 @@ impl Signed {
 
     /// What a metadata server has said about it.
     pub fn keep(&self, answer: AdmitResponse) {
-        let ticket = if answer.ticket.is_empty() { None } else { header(&answer.ticket).ok() };
         // The first answer counts. Another one says the same.
-        let _ = self.admitted.set(Admitted { answer, ticket });
+        let _ = self.admitted.set(answer);
     }
 
     /// None until a metadata server has answered.
     pub fn answer(&self) -> Option<&AdmitResponse> {
-        self.admitted.get().map(|admitted| &admitted.answer)
+        self.admitted.get()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_request_is_read_back_from_its_credential() {
+        let request =
+            AdmitRequest { host_bucket: "photos".into(), referer: "ä".into(), ..Default::default() };
+        assert!(Signed::new(&request).unwrap().request() == request);
+    }
 
     /// In the middle of an upgrade, a request was refused whose first call had come to a new server and its second to an old
     /// one.

@@ -6,13 +6,12 @@ use std::time::Duration;
 use dfs_proto::status::from_status;
 use dfs_proto::v1;
 use dfs_proto::v1::recovery_client::RecoveryClient;
-use dfs_types::ids::hex;
-use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
+use dfs_types::{DfsError, ErrorCode};
 use futures::future::join_all;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-use crate::outgoing::outgoing;
+use crate::outgoing::{new_call_id, outgoing};
 use crate::{Client, Result};
 
 /// A server asks others that do not answer several times, which takes this long.
@@ -31,7 +30,7 @@ impl Client {
     }
 
     pub(crate) fn for_one_server<M>(&self, message: M) -> Result<tonic::Request<M>> {
-        let mut request = outgoing(message, &hex(&OsEntropy.array::<16>()));
+        let mut request = outgoing(message, &new_call_id());
         request.metadata_mut().insert("authorization", self.inner.rpc.authorization_as_it_is()?);
         Ok(request)
     }

@@ -10,13 +10,12 @@ use bytes::Bytes;
 use dfs_proto::changes::{AWAIT_CHANGE_LIMIT, MAX_AWAITED_FEEDS};
 use dfs_proto::status::from_status;
 use dfs_proto::{codec, v1};
-use dfs_types::ids::hex;
-use dfs_types::{DfsError, Entropy as _, ErrorCode, OsEntropy};
+use dfs_types::{DfsError, ErrorCode};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
-use crate::outgoing::{Encoded, outgoing};
+use crate::outgoing::{Encoded, new_call_id, outgoing};
 use crate::retry::{Backoff, LATE};
 use crate::{Client, Result};
 
@@ -124,7 +123,7 @@ async fn poll(client: &Client, address: &str) -> Result<v1::AwaitChangeResponse>
         })
         .collect();
     let mut request = Encoded::of(&v1::AwaitChangeRequest { feeds, seen_position: rpc.servers.seen() });
-    let mut message = outgoing(request.message.clone(), &hex(&OsEntropy.array::<16>()));
+    let mut message = outgoing(request.message.clone(), &new_call_id());
     if !rpc.is_of_gateway() {
         request.path = PATH_FOR_USERS;
         let authorization =
