@@ -1,6 +1,7 @@
 //! Starts the ports of a gateway, and stops them in order. It is ready while a metadata server answers it.
 
 mod access_log;
+mod ports;
 mod proxies;
 pub(crate) mod requests;
 mod stopping;
@@ -14,7 +15,7 @@ use admission::FairLimiter;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::{from_fn, from_fn_with_state};
+use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use dfs_client::v1::{AdmitRequest, GatewayHeartbeat};
@@ -29,15 +30,15 @@ use futures::stream;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method};
 use server_kit::metrics::MetricsUpkeep;
-use server_kit::{GrpcMethods, Health, Next, Problem, Shutdown, Work, Workers};
+use server_kit::{Health, Next, Problem, Shutdown, Work, Workers};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
-use tower::util::MapResponseLayer;
 use transport::serve::serve_with_max_age;
 use transport::{ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
 pub use self::access_log::AccessLog;
+use self::ports::{Edge, S3Port, observed};
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
 use crate::console::{self, ConsoleOptions, ConsoleSite, OtherPorts};
@@ -49,7 +50,7 @@ use crate::thumbnails::Thumbnails;
 use crate::watchers::Watchers;
 use crate::web::ipfs::{self, Ipfs};
 use crate::website::domains::{self, WebsiteDomains};
-use crate::{Behaviour, Gateway, s3, telemetry, virtual_host, web, website};
+use crate::{Behaviour, Gateway, telemetry, web, website};
 
 /// Requests whose signature goes along with their first call, at once. Until it is answered, their caller is unauthenticated.
 const MAX_UNPROVEN_REQUESTS: usize = 256;
@@ -193,11 +194,16 @@ impl Server {
         let access_log =
             setup.access_log.as_deref().map(|path| AccessLog::open(path, &shutdown)).transpose()?;
         let observed = |routes, requests: Requests| observed(routes, requests.logged(access_log.clone()));
-        let mut s3_routes = observed(s3::router(gateway.clone(), health.clone()), s3_requests);
+        let edge =
+            |has_tls| Edge { proxies: setup.trusted_proxies.clone(), has_tls, shutdown: shutdown.clone() };
         let link_routes = observed(web::links::router(&gateway, &strangers), link_requests);
-        if setup.links_on_s3_port {
-            s3_routes = with_links(Arc::clone(&gateway.behaviour), s3_routes, link_routes.clone());
-        }
+        let s3_port = S3Port {
+            edge: edge(tls.is_some()),
+            requests: s3_requests.logged(access_log.clone()),
+            gateway: Arc::new(gateway.clone()),
+            health: health.clone(),
+            links: setup.links_on_s3_port.then(|| link_routes.clone()),
+        };
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
         let (mut ports, mut console_address) = (Vec::new(), None);
         if let Some(console) = setup.console {
@@ -209,7 +215,7 @@ impl Server {
             let routes =
                 console::router(&gateway, console, OtherPorts { scheme, s3, web, web_url }, &strangers)
                     .layer(from_fn_with_state(setup.websites.clone(), domains::guard_console));
-            ports.push((listener, observed(routes, web_requests.clone()), tls.is_some()));
+            ports.push((listener, edge(tls.is_some()).around(observed(routes, web_requests.clone()))));
         }
         let pin_routes = web::pins::router(&gateway, &ipfs);
         let website_routes =
@@ -240,12 +246,8 @@ impl Server {
         let probe = ReadinessProbe { client, health: health.clone(), s3 };
         workers.start("readiness", probe.clone());
         workers.start("metrics", MetricsUpkeep);
-        ports.extend([(for_s3, s3_routes, tls.is_some()), (for_web, web_routes, tls.is_some())]);
-        for (listener, routes, has_tls) in ports {
-            let routes = routes.layer((
-                MapResponseLayer::new(stopping::close_connections(shutdown.clone())),
-                from_fn_with_state((setup.trusted_proxies.clone(), has_tls), proxies::middleware),
-            ));
+        ports.extend([(for_s3, s3_port.into_router()), (for_web, edge(tls.is_some()).around(web_routes))]);
+        for (listener, routes) in ports {
             let stopping = stopping::after_notice(shutdown.clone(), health.clone(), setup.drain);
             serving.spawn(serve_with_max_age(
                 listener,
@@ -323,30 +325,6 @@ async fn bind(address: &str, tls: Option<&Tls>, open_files: u64) -> Result<TlsLi
         Some(tls) => TlsListener::bind_http1(address, tls.clone(), limits).await?,
         None => TlsListener::bind_plain(address, limits).await?,
     })
-}
-
-/// Request ids, metrics and places around everything.
-fn observed(routes: Router, requests: Requests) -> Router {
-    let methods = GrpcMethods::default();
-    routes
-        .layer(from_fn_with_state(requests, requests::middleware))
-        .layer(from_fn_with_state(methods.clone(), server_kit::http_metrics::middleware))
-        .layer(from_fn_with_state(methods, server_kit::request_id::middleware))
-}
-
-/// No bucket can be called `s`. But where the host names the bucket, `/s/` begins a key.
-fn with_links(behaviour: Arc<Behaviour>, s3: Router, links: Router) -> Router {
-    s3.layer(from_fn(move |request: Request, s3: axum::middleware::Next| {
-        let is_link = request.uri().path().starts_with("/s/")
-            && matches!(virtual_host::bucket(request.uri(), request.headers(), &behaviour.hosts), Ok(None));
-        let links = is_link.then(|| links.clone());
-        async move {
-            match links {
-                Some(links) => web::sandbox::by_default(links.oneshot(request).await.into_response()).await,
-                None => s3.run(request).await,
-            }
-        }
-    }))
 }
 
 /// A host name that says which content is meant has routes of its own.

@@ -1,15 +1,15 @@
 //! Every metric of a gateway, by name, in one place. Bytes and seconds; counters end in `_total`. Labels are names of
 //! operations and never a path or anything else that a caller chooses.
 
-use std::time::Duration;
-
+use std::borrow::Cow;
 use std::sync::LazyLock;
+use std::time::Duration;
 
 use axum::response::Response;
 use dfs_proto::traffic::TrafficMeter;
-use metrics::{SharedString, counter, histogram};
+use metrics::{counter, histogram};
 use server_kit::metrics::Kind::{Counter, Gauge, Histogram};
-use server_kit::metrics::Metric;
+use server_kit::metrics::{Metric, Series, status_label};
 use tokio::time::Instant;
 
 /// What this server records beside [`server_kit::metrics::COMMON`].
@@ -82,36 +82,48 @@ const PROBES: [&str; 6] =
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Operation(pub &'static str);
 
+/// By operation and status.
+static REQUESTS: Series<(Cow<'static, str>, u16), (metrics::Counter, metrics::Histogram)> = Series::new();
+
 /// Measures one request until it is dropped.
 pub struct Timer {
-    operation: SharedString,
+    duration: metrics::Histogram,
     begun: Instant,
 }
 
 impl Timer {
-    /// `name` is for answers that do not say which operation it was.
-    pub fn answered(begun: Instant, name: SharedString, answer: &Response) -> Self {
-        let operation = match answer.extensions().get::<Operation>() {
-            Some(Operation(name)) => SharedString::const_str(name),
-            None => name,
+    /// An answer that does not say which operation it was counts under its method, and the pattern of its route if it has one.
+    pub fn answered(begun: Instant, method: &'static str, route: Option<&str>, answer: &Response) -> Self {
+        let operation = match (answer.extensions().get::<Operation>(), route) {
+            (Some(Operation(name)), _) => Cow::Borrowed(*name),
+            (None, Some(route)) => Cow::Owned([method, " ", route].concat()),
+            (None, None) => Cow::Borrowed(method),
         };
-        let label: &str = &operation;
+        let status = answer.status();
         // Only up to the head of the response, because downloads and event streams last as long as their callers like.
-        if !PROBES.contains(&label) {
-            TRAFFIC.request(answer.status().as_u16(), begun.elapsed());
+        if !PROBES.contains(&&*operation) {
+            TRAFFIC.request(status.as_u16(), begun.elapsed());
         }
-        let status = server_kit::metrics::status_label(answer.status());
-        counter!("fs_gateway_requests_total", "operation" => operation.clone(), "status" => status)
-            .increment(1);
-        Self { operation, begun }
+        let key = (operation, status.as_u16());
+        let register = || {
+            let (operation, status) = (key.0.to_string(), status_label(status));
+            (
+                counter!("fs_gateway_requests_total", "operation" => operation.clone(), "status" => status),
+                histogram!("fs_gateway_request_duration_seconds", "operation" => operation),
+            )
+        };
+        let mut duration = metrics::Histogram::noop();
+        REQUESTS.with(&key, register, |(requests, durations)| {
+            requests.increment(1);
+            duration = durations.clone();
+        });
+        Self { duration, begun }
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        let operation = std::mem::replace(&mut self.operation, SharedString::const_str(""));
-        let took = self.begun.elapsed().as_secs_f64();
-        histogram!("fs_gateway_request_duration_seconds", "operation" => operation).record(took);
+        self.duration.record(self.begun.elapsed().as_secs_f64());
     }
 }
 
@@ -141,8 +153,9 @@ pub fn thumbnail_looked_up(hit: bool) {
 }
 
 fn count_lookup(cache: &'static str, hit: bool) {
+    static LOOKUPS: Series<(bool, &str), metrics::Counter> = Series::new();
     let metric = if hit { "fs_cache_hits_total" } else { "fs_cache_misses_total" };
-    counter!(metric, "cache" => cache).increment(1);
+    LOOKUPS.with(&(hit, cache), || counter!(metric, "cache" => cache), |lookups| lookups.increment(1));
 }
 
 /// `result`: `made`, `too_large` or `unreadable`.

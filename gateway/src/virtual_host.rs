@@ -5,7 +5,7 @@
 
 use http::header::HOST;
 use http::uri::Authority;
-use http::{HeaderMap, Uri};
+use http::{HeaderMap, HeaderValue, Uri};
 
 use crate::fault::Fault;
 
@@ -44,13 +44,16 @@ pub const HINT: &str = "If the bucket is in the host name, use path-style addres
                         name the domain";
 
 /// Whether the host name has a label before a domain.
-pub fn could_name_bucket(headers: &HeaderMap) -> bool {
-    let host = headers.get(HOST).map(|host| normalized(host.as_bytes())).unwrap_or_default();
+pub fn could_name_bucket(host: Option<&HeaderValue>) -> bool {
+    let host = host.map(|host| normalized(host.as_bytes())).unwrap_or_default();
     host.contains('.') && host.parse::<std::net::Ipv4Addr>().is_err()
 }
 
 /// Of nested domains the longest counts, so a host that is itself a domain names no bucket.
 pub(crate) fn bucket_in(host: &[u8], domains: &[String]) -> Option<String> {
+    if domains.is_empty() {
+        return None;
+    }
     let host = normalized(host);
     if domains.contains(&host) {
         return None;
@@ -67,8 +70,6 @@ pub(crate) fn normalized(host: &[u8]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use http::HeaderValue;
-
     use super::*;
 
     fn configured(entries: &[&str]) -> Vec<String> {

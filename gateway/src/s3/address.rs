@@ -37,7 +37,7 @@ impl Address {
     pub fn new(bucket: String, key: &str) -> Result<Self, S3Error> {
         if !(bucket.is_empty() && key.is_empty()) {
             let invalid = |error: DfsError| S3Error::new("InvalidBucketName", error.message);
-            BucketName::new(bucket.as_str()).map_err(invalid)?;
+            bucket.parse::<BucketName>().map_err(invalid)?;
         }
         if key.len() > MAX_KEY_BYTES {
             let message = format!("the key has {} bytes, at most {MAX_KEY_BYTES} are allowed", key.len());

@@ -116,7 +116,7 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
 /// Reads the body of a CreateBucket, and returns the bucket's tags. Any region will do, because a cluster has only one.
 async fn configuration(request: &Request, body: Body) -> Result<Tags, S3Error> {
     // With the bucket in a host name that the gateway does not know, the PUT of an object has the path of a bucket.
-    let may_be_object = virtual_host::could_name_bucket(request.headers());
+    let may_be_object = virtual_host::could_name_bucket(request.headers().get(http::header::HOST));
     let hinted = |error: S3Error| if may_be_object { error.with_hint(virtual_host::HINT) } else { error };
     let Some(document) = request.optional_document(body).await.map_err(hinted)? else {
         // Content-MD5 says nothing, because some libraries send it with every request.

@@ -4,7 +4,7 @@
 //! service knows whether it became an object, and answers the same as before.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use admission::Permit;
 use axum::body::Body;
@@ -49,7 +49,7 @@ struct Completion {
     full_checksum: bool,
     named: Vec<Named>,
     /// For the list of parts. This can go on after the request.
-    _memory: Arc<OnceLock<Permit>>,
+    _memory: Option<Arc<Permit>>,
 }
 
 /// The object, as the answer describes it.
@@ -75,7 +75,7 @@ pub async fn complete(request: &Request, body: Body) -> Result<Response, S3Error
         if_version: upload.if_version,
         full_checksum: upload.full_checksum || request.header("x-amz-checksum-type") == Some("FULL_OBJECT"),
         named,
-        _memory: Arc::clone(&request.memory),
+        _memory: request.memory.get().cloned(),
     };
     let (bucket, key) = (request.address.bucket.clone(), request.address.key.clone());
     let work = async move {

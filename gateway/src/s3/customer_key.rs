@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 use dfs_client::CustomerKey;
 use dfs_client::customer_key::METADATA_NAME;
 use dfs_types::{OsEntropy, Secret};
-use http::{HeaderMap, HeaderValue};
+use http::HeaderMap;
 use md5::{Digest as _, Md5};
 
 use super::error::S3Error;
@@ -49,7 +49,10 @@ pub fn of_source(
 }
 
 fn read(headers: &HeaderMap, prefix: &str) -> Result<Option<CustomerKey>, S3Error> {
-    let header = |name: &str| headers.get(format!("{prefix}{name}")).map(HeaderValue::as_bytes);
+    let header = |end: &str| {
+        let found = headers.iter().find(|(name, _)| name.as_str().strip_prefix(prefix) == Some(end));
+        found.map(|(_, value)| value.as_bytes())
+    };
     let wrong = |why: &str| S3Error::new("InvalidArgument", format!("{prefix}{why}"));
     let (algorithm, key, hash) = (header("algorithm"), header("key"), header("key-md5"));
     if algorithm.or(key).or(hash).is_none() {

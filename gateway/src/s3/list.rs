@@ -3,7 +3,7 @@
 
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::Listing;
-use dfs_client::v1::{FileInfo, list_entry};
+use dfs_client::v1::{FileInfo, ListEntry, list_entry};
 use dfs_types::ids::hex;
 use dfs_types::limits::{MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 
@@ -12,13 +12,16 @@ use super::request::Request;
 use super::tagging;
 use super::xml::Writer;
 use crate::content::headers;
-use crate::{dates, etag, percent};
+use crate::percent;
 
 /// The cluster looks at a bounded number of names in each call, deleted ones too. A page ends early after so many calls, unless
 /// it is empty.
 const MOST_CALLS: usize = 10;
 /// A page that has so many entries ends where the cluster has ended it. It would be in memory while the next call waits.
 const ENOUGH: usize = 100;
+/// What an entry takes in a document beside its name, and what the rest of the document takes, about.
+const ENTRY_BYTES: usize = 224;
+const FRAME_BYTES: usize = 1024;
 
 /// What all lists are asked.
 pub struct Asked<'r> {
@@ -67,7 +70,7 @@ impl<'r> Asked<'r> {
         if !self.delimiter.is_empty() {
             self.key(document, "Delimiter", self.delimiter);
         }
-        document.text("MaxKeys", &self.most.to_string());
+        document.number("MaxKeys", self.most.into());
         if self.encoded {
             document.text("EncodingType", "url");
         }
@@ -85,27 +88,22 @@ impl<'r> Asked<'r> {
         };
         let mut page = Page::default();
         for call in 1.. {
-            let left = self.most as usize - page.files.len() - page.prefixes.len();
+            let left = self.most as usize - page.entries.len();
             // With nothing left this only finds out whether the caller may list the bucket.
             listing.limit = (left as u32).max(1);
             let found = self.request.client().list(listing.clone()).await?;
             if self.most == 0 {
                 return Ok(page);
             }
-            for kind in found.entries.into_iter().filter_map(|entry| entry.kind) {
-                match kind {
-                    list_entry::Kind::File(info) => {
-                        page.last = key_of(&info.path).to_owned();
-                        page.files.push(info);
-                    }
-                    list_entry::Kind::CommonPrefix(prefix) => {
-                        page.last.clone_from(&prefix);
-                        page.prefixes.push(prefix);
-                    }
-                }
+            // Entries are large, and one call brings all of them on most pages.
+            if page.entries.is_empty() {
+                page.entries = found.entries;
+            } else {
+                page.entries.extend(found.entries);
             }
+            page.entries.retain(|entry| entry.kind.is_some());
             page.next = found.next_cursor;
-            let count = page.files.len() + page.prefixes.len();
+            let count = page.entries.len();
             let enough = ENOUGH.min(self.most as usize);
             if page.next.is_empty() || count >= enough || (count > 0 && call >= MOST_CALLS) {
                 break;
@@ -118,10 +116,9 @@ impl<'r> Asked<'r> {
     /// What is listed of an object.
     pub fn file(&self, document: &mut Writer, info: &FileInfo, owner: bool) {
         self.key(document, "Key", key_of(&info.path));
-        document.text("LastModified", &dates::listed(info));
-        document.text("ETag", &etag::quoted(&etag::of(info)));
-        document.text("Size", &info.size.to_string());
-        document.text("StorageClass", "STANDARD");
+        document.time_and_etag(info);
+        document.number("Size", info.size);
+        document.fixed("<StorageClass>STANDARD</StorageClass>");
         if owner {
             document.person("Owner", &hex(&info.owner), &info.owner_name);
         }
@@ -130,7 +127,7 @@ impl<'r> Asked<'r> {
         }
     }
 
-    pub fn prefixes(&self, document: &mut Writer, prefixes: &[String]) {
+    pub fn prefixes<'p>(&self, document: &mut Writer, prefixes: impl IntoIterator<Item = &'p String>) {
         for prefix in prefixes {
             document.open("CommonPrefixes");
             self.key(document, "Prefix", prefix);
@@ -141,12 +138,26 @@ impl<'r> Asked<'r> {
 
 #[derive(Default)]
 struct Page {
-    files: Vec<FileInfo>,
-    prefixes: Vec<String>,
-    /// The key or prefix that came last.
-    last: String,
+    entries: Vec<ListEntry>,
     /// Where the next page begins; empty: there is none.
     next: String,
+}
+
+impl Page {
+    /// An empty document with room for this page.
+    fn document(&self) -> Writer {
+        let entries: usize = self.entries.iter().map(|entry| ENTRY_BYTES + name_of(entry).len()).sum();
+        Writer::with_capacity(FRAME_BYTES + entries)
+    }
+}
+
+/// The key or the common prefix.
+fn name_of(entry: &ListEntry) -> &str {
+    match &entry.kind {
+        Some(list_entry::Kind::File(info)) => key_of(&info.path),
+        Some(list_entry::Kind::CommonPrefix(prefix)) => prefix,
+        None => "",
+    }
 }
 
 /// As MinIO lists it: an element for each header, in Go's spelling.
@@ -191,7 +202,8 @@ pub fn is_encoded(request: &Request) -> Result<bool, S3Error> {
 
 /// A key in a list, or a part of one.
 pub fn write_key(document: &mut Writer, element: &str, key: &str, encoded: bool) {
-    if encoded {
+    let is_unreserved = |byte: u8| byte.is_ascii_alphanumeric() || b"/-_.~".contains(&byte);
+    if encoded && !key.bytes().all(is_unreserved) {
         document.text(element, &percent::encode(key, false));
     } else {
         document.name(element, key);
@@ -228,12 +240,12 @@ pub async fn objects(request: &Request) -> Result<Response, S3Error> {
     let asked = Asked::new(request)?;
     let marker = request.asked("marker").unwrap_or_default();
     let page = asked.page("", marker).await?;
-    let mut document = Writer::new();
+    let mut document = page.document();
     asked.begin(&mut document, "ListBucketResult");
     asked.key(&mut document, "Marker", marker);
     end(&asked, &mut document, &page, true);
     if !page.next.is_empty() {
-        asked.key(&mut document, "NextMarker", &page.last);
+        asked.key(&mut document, "NextMarker", page.entries.last().map_or("", name_of));
     }
     document.close("ListBucketResult");
     Ok(document.into_response())
@@ -247,9 +259,9 @@ pub async fn objects_v2(request: &Request) -> Result<Response, S3Error> {
     let asked = Asked::new(request)?;
     let (token, after) = (request.asked("continuation-token"), request.asked("start-after"));
     let page = asked.page(token.unwrap_or_default(), after.unwrap_or_default()).await?;
-    let mut document = Writer::new();
+    let mut document = page.document();
     asked.begin(&mut document, "ListBucketResult");
-    document.text("KeyCount", &(page.files.len() + page.prefixes.len()).to_string());
+    document.number("KeyCount", page.entries.len() as u64);
     if let Some(token) = token {
         document.text("ContinuationToken", token);
     }
@@ -267,12 +279,18 @@ pub async fn objects_v2(request: &Request) -> Result<Response, S3Error> {
 /// The entries of a page.
 fn end(asked: &Asked<'_>, document: &mut Writer, page: &Page, owner: bool) {
     document.text("IsTruncated", if page.next.is_empty() { "false" } else { "true" });
-    for info in &page.files {
-        document.open("Contents");
-        asked.file(document, info, owner);
-        document.close("Contents");
+    let mut prefixes = Vec::new();
+    for kind in page.entries.iter().filter_map(|entry| entry.kind.as_ref()) {
+        match kind {
+            list_entry::Kind::File(info) => {
+                document.fixed("<Contents>");
+                asked.file(document, info, owner);
+                document.fixed("</Contents>");
+            }
+            list_entry::Kind::CommonPrefix(prefix) => prefixes.push(prefix),
+        }
     }
-    asked.prefixes(document, &page.prefixes);
+    asked.prefixes(document, prefixes);
 }
 
 #[cfg(test)]

@@ -51,14 +51,15 @@ pub mod versions;
 mod website;
 pub mod xml;
 
-use axum::Router;
+use std::sync::Arc;
+
 use axum::body::Body;
-use axum::extract::State;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::AccessSetting;
 use futures::future::BoxFuture;
+use http::header::HOST;
 use http::request::Parts;
-use http::{HeaderValue, Method};
+use http::{HeaderName, Method};
 use s3_protocol::Operation;
 use server_kit::{Health, request_id};
 
@@ -69,38 +70,32 @@ use address::Address;
 use error::S3Error;
 use request::Request;
 
-/// All requests on the port for S3. Routes of axum cannot tell operations apart that differ only in their query.
-pub fn router(gateway: Gateway, health: Health) -> Router {
-    Router::new().fallback(answer).with_state((gateway, health))
-}
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 
-async fn answer(
-    State((gateway, health)): State<(Gateway, Health)>,
-    request: axum::extract::Request,
-) -> Response {
+/// All requests on the port for S3. Routes of axum cannot tell operations apart that differ only in their query.
+pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extract::Request) -> Response {
     let (head, body) = request.into_parts();
-    if let Some(response) = health::probe(&head, &gateway.behaviour.hosts, &health) {
+    if let Some(response) = health::probe(&head, &gateway.behaviour.hosts, health) {
         return response;
     }
-    let path = head.uri.path().to_owned();
-    let page = cors::page(&gateway, &head);
+    let (uri, host) = (head.uri.clone(), head.headers.get(HOST).cloned());
+    let page = cors::page(gateway, &head);
     let mut name = None;
-    let may_be_hosted = gateway.behaviour.hosts.is_empty() && virtual_host::could_name_bucket(&head.headers);
-    let answer = serve(gateway.clone(), head, body, &mut name).await.map_err(|error| {
+    let mut answer = serve(gateway, head, body, &mut name).await.unwrap_or_else(|error| {
         let names_nothing = ["NoSuchBucket", "InvalidBucketName"].contains(&error.code());
-        let is_for_bucket = path == "/" && ["MethodNotAllowed", "InvalidArgument"].contains(&error.code());
-        if may_be_hosted && (names_nothing || is_for_bucket) {
-            error.with_hint(virtual_host::HINT)
-        } else {
-            error
-        }
+        let is_for_bucket =
+            uri.path() == "/" && ["MethodNotAllowed", "InvalidArgument"].contains(&error.code());
+        let may_be_hosted =
+            gateway.behaviour.hosts.is_empty() && virtual_host::could_name_bucket(host.as_ref());
+        let needs_hint = may_be_hosted && (names_nothing || is_for_bucket);
+        let error = if needs_hint { error.with_hint(virtual_host::HINT) } else { error };
+        error.about(uri.path()).into_response()
     });
-    let mut answer = answer.unwrap_or_else(|error| error.about(path).into_response());
     if let Some((page, bucket)) = page {
-        Box::pin(crate::cors::show(&gateway, &bucket, &page, answer.headers_mut())).await;
+        Box::pin(crate::cors::show(gateway, &bucket, &page, answer.headers_mut())).await;
     }
-    if let Some(id) = request_id::current().and_then(|id| HeaderValue::from_str(id.as_str()).ok()) {
-        answer.headers_mut().insert("x-amz-request-id", id);
+    if let Some(id) = request_id::current() {
+        answer.headers_mut().insert(REQUEST_ID, id.header());
     }
     if let Some(name) = name {
         answer.extensions_mut().insert(telemetry::Operation(name));
@@ -110,14 +105,14 @@ async fn answer(
 
 /// `name` gets that of the operation, for metrics.
 async fn serve(
-    gateway: Gateway,
+    gateway: &Arc<Gateway>,
     head: Parts,
     body: Body,
     name: &mut Option<&'static str>,
 ) -> Result<Response, S3Error> {
     if head.method == Method::OPTIONS {
         *name = Some("Preflight");
-        return Box::pin(cors::preflight(&gateway, &head)).await;
+        return Box::pin(cors::preflight(gateway, &head)).await;
     }
     // The one operation whose path is neither a bucket nor an object.
     if head.method == Method::POST
@@ -128,21 +123,21 @@ async fn serve(
     }
     let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
     if sts::is_sts(&head, &address) {
-        return Ok(Box::pin(sts::serve(&gateway, head, body, name)).await);
+        return Ok(Box::pin(sts::serve(gateway, head, body, name)).await);
     }
     if post_object::is_form(&head, &address) {
         *name = Some("PostObject");
-        return Box::pin(post_object::post(gateway, head, address, body)).await;
+        return Box::pin(post_object::post(Arc::clone(gateway), head, address, body)).await;
     }
     let query = percent::query(head.uri.query().unwrap_or_default())
         .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
     let operation = route::operation(&head, &address, &query)?;
     *name = Some(route::label(operation));
     let (caller, body) = match route::needs_one_call(operation) {
-        true => caller_of_one_call(&gateway, &head, body).await?,
-        false => (caller(&gateway, &head).await?, body),
+        true => caller_of_one_call(gateway, &head, body).await?,
+        false => (Box::pin(caller(gateway, &head)).await?, body),
     };
-    let request = Request::new(gateway, caller, head, address, query);
+    let request = Request::new(Arc::clone(gateway), caller, head, address, query);
     let answer = check_and_run(operation, &request, body).await;
     // Whatever else went wrong does not matter to somebody whose signature is not good.
     request.caller.check(&request.head)?;

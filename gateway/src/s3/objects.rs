@@ -1,5 +1,7 @@
 //! Single objects: put, read, look at, delete.
 
+use std::borrow::Cow;
+
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::{DeleteRequest, EntityTag, FileInfo};
@@ -7,7 +9,7 @@ use dfs_client::{Client, ErrorCode, FileRef, PutOptions};
 use dfs_types::NULL_VERSION;
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PARTS};
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE, TRANSFER_ENCODING};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 
 use super::error::S3Error;
 use super::request::{Request, claims, info};
@@ -18,6 +20,8 @@ use crate::content::{conditions, ranges, read};
 use crate::fault::Fault;
 use crate::signed::{self, Incoming};
 use crate::{dates, etag};
+
+const ENCRYPTION: HeaderName = HeaderName::from_static("x-amz-server-side-encryption");
 
 /// Names in a query that change headers of the answer.
 const OVERRIDES: &[(&str, &str)] = &[
@@ -49,7 +53,7 @@ pub async fn condition(client: &Client, path: &str, given: &HeaderMap) -> Result
 pub fn stored(tag: &EntityTag, checksum: Option<&OfObject>) -> Response {
     let mut answer = StatusCode::OK.into_response();
     encrypted(answer.headers_mut());
-    if let Ok(value) = HeaderValue::from_str(&etag::quoted(tag)) {
+    if let Ok(value) = HeaderValue::try_from(etag::quoted(tag)) {
         answer.headers_mut().insert(ETAG, value);
     }
     if let Some(checksum) = checksum {
@@ -60,7 +64,7 @@ pub fn stored(tag: &EntityTag, checksum: Option<&OfObject>) -> Response {
 
 /// All content is encrypted, and some programs want to read that.
 pub fn encrypted(answer: &mut HeaderMap) {
-    answer.insert("x-amz-server-side-encryption", HeaderValue::from_static("AES256"));
+    answer.insert(ENCRYPTION, HeaderValue::from_static("AES256"));
 }
 
 /// # Errors
@@ -118,9 +122,9 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
             "only a signed request can choose the headers of the answer, such as response-content-type";
         return Err(S3Error::new("InvalidRequest", message));
     }
-    let (mut file, mut head) = (request.file()?, request.head.clone());
+    let (mut file, mut head) = (request.file()?, Cow::Borrowed(&request.head));
     let part = match request.asked("partNumber") {
-        Some(_) => find_part(request, &mut head.headers).await?,
+        Some(_) => Box::pin(find_part(request, &mut head.to_mut().headers)).await?,
         None => None,
     };
     if let Some(part) = &part {

@@ -2,6 +2,8 @@
 //! policy beforehand, and the page shows it. The metadata service compares the fields of the form with it. A form without a
 //! policy can do what everybody may do.
 
+use std::sync::Arc;
+
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
@@ -45,7 +47,7 @@ pub fn is_form(head: &Parts, address: &Address) -> bool {
 
 /// POST of a form.
 pub async fn post(
-    gateway: Gateway,
+    gateway: Arc<Gateway>,
     mut head: Parts,
     address: Address,
     body: Body,

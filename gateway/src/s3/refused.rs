@@ -110,6 +110,11 @@ fn encryption_error(method: &Method, headers: &HeaderMap) -> Option<&'static str
 /// # Errors
 /// `NotImplemented` that names the header. For what S3 does not have either, `InvalidArgument` or `InvalidStorageClass`.
 pub fn check(method: &Method, headers: &HeaderMap) -> Result<(), S3Error> {
+    // Every header that is refused below is one of S3's own. Most requests have only those of their signature.
+    let asks = |end: &str| !["content-sha256", "date"].contains(&end);
+    if !headers.keys().any(|name| name.as_str().strip_prefix("x-amz-").is_some_and(asks)) {
+        return Ok(());
+    }
     if let Some(why) = encryption_error(method, headers) {
         return Err(S3Error::new("InvalidArgument", why));
     }

@@ -33,18 +33,24 @@ use crate::fault::Fault;
 use crate::signed::{Caller, Incoming};
 
 pub struct Request {
-    pub gateway: Gateway,
+    pub gateway: Arc<Gateway>,
     pub caller: Caller,
     pub head: Parts,
     pub address: Address,
     query: Query,
     /// Memory for what was made of a long document.
-    pub memory: Arc<OnceLock<Permit>>,
+    pub memory: OnceLock<Arc<Permit>>,
 }
 
 impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
-    pub fn new(gateway: Gateway, caller: Caller, mut head: Parts, address: Address, query: Query) -> Self {
+    pub fn new(
+        gateway: Arc<Gateway>,
+        caller: Caller,
+        mut head: Parts,
+        address: Address,
+        query: Query,
+    ) -> Self {
         let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
         let is_empty = head.method == Method::PUT
             && head.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
@@ -61,7 +67,7 @@ impl Request {
                 head.headers.entry(name).or_insert(value);
             }
         }
-        Self { gateway, caller, head, address, query, memory: Arc::default() }
+        Self { gateway, caller, head, address, query, memory: OnceLock::new() }
     }
 
     /// Acts for the caller.
@@ -97,7 +103,7 @@ impl Request {
 
     /// Where the object is, as the SDK writes it.
     pub fn path(&self) -> String {
-        format!("/{}/{}", self.address.bucket, self.address.key)
+        ["/", &self.address.bucket, "/", &self.address.key].concat()
     }
 
     /// The object, in the version that the request names.
@@ -105,7 +111,7 @@ impl Request {
     /// # Errors
     /// `InvalidArgument` if the version id is wrong.
     pub fn file(&self) -> Result<FileRef, S3Error> {
-        Ok(versions::file(&self.path(), versions::named(self.asked("versionId"))?))
+        Ok(versions::file(self.path(), versions::named(self.asked("versionId"))?))
     }
 
     /// Whether the request names a version, and does not just mean the current one.
@@ -171,7 +177,7 @@ impl Request {
         let user = self.caller.user.unwrap_or_default();
         let document = document(user, &mut incoming).await?;
         if let Some(place) = document.place {
-            let _ = self.memory.set(place);
+            let _ = self.memory.set(Arc::new(place));
         }
         let checksum = claims.checksum.as_ref().map(Checksum::kind);
         let mut digests = Digests::new(Wanted { md5: claims.md5.is_some(), checksum });
@@ -203,7 +209,7 @@ impl Request {
     /// `AccessDenied`.
     pub async fn check_owner(&self, header: &str, bucket: &str) -> Result<(), S3Error> {
         let Some(expected) = self.header(header) else { return Ok(()) };
-        if hex(&self.client().bucket(bucket).await?.owner) == expected {
+        if hex(&Box::pin(self.client().bucket(bucket)).await?.owner) == expected {
             return Ok(());
         }
         Err(S3Error::new("AccessDenied", "the bucket does not belong to whom the request expects"))

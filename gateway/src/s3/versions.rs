@@ -41,8 +41,8 @@ pub fn to_delete(text: Option<&str>) -> Result<Option<u64>, S3Error> {
 }
 
 /// A file in this version, or in the current one.
-pub fn file(path: &str, version: Option<u64>) -> FileRef {
-    let file = FileRef::from(path);
+pub fn file(path: impl Into<FileRef>, version: Option<u64>) -> FileRef {
+    let file = path.into();
     match version {
         Some(version) => file.at_version(version),
         None => file,
@@ -76,7 +76,9 @@ pub fn show_marker(answer: &mut HeaderMap) {
 }
 
 fn insert(name: &'static str, version_id: &str, answer: &mut HeaderMap) {
-    if let Some(value) = HeaderValue::from_str(version_id).ok().filter(|_| !version_id.is_empty()) {
+    if !version_id.is_empty()
+        && let Ok(value) = HeaderValue::from_str(version_id)
+    {
         answer.insert(name, value);
     }
 }

@@ -5,12 +5,16 @@
 //! when it sends the marker back, and with omitted keys a backup is silently incomplete. Responses that only repeat a key of
 //! the request do replace them, or boto3 could not begin a multipart upload to such a key.
 
+use std::fmt::Write as _;
+
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use dfs_client::v1::FileInfo;
 use http::header::CONTENT_TYPE;
 pub use s3_protocol::xml::Element;
 
 use crate::content::checksums::{self, OfObject};
+use crate::{dates, etag};
 
 /// With it every document begins.
 pub const FIRST_LINE: &str = "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n";
@@ -29,9 +33,16 @@ impl Writer {
         Self(FIRST_LINE.to_owned())
     }
 
+    /// For a document of about so many bytes, which is then not moved while it grows.
+    pub fn with_capacity(bytes: usize) -> Self {
+        let mut document = String::with_capacity(bytes);
+        document.push_str(FIRST_LINE);
+        Self(document)
+    }
+
     /// The outermost element of an answer that is no error.
     pub fn open_answer(&mut self, name: &str) {
-        self.0.push_str(&format!("<{name} xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">"));
+        self.0.extend(["<", name, " xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\">"]);
     }
 
     pub fn open(&mut self, name: &str) {
@@ -47,6 +58,21 @@ impl Writer {
         self.open(name);
         self.value(text);
         self.close(name);
+    }
+
+    pub fn number(&mut self, name: &str, number: u64) {
+        self.open(name);
+        write!(self.0, "{number}").expect("invariant: a String takes all text");
+        self.close(name);
+    }
+
+    /// `<LastModified>` and `<ETag>` of a listed version. Neither has a character of a caller.
+    pub fn time_and_etag(&mut self, info: &FileInfo) {
+        self.fixed("<LastModified>");
+        dates::push_listed(&mut self.0, info);
+        self.fixed("</LastModified><ETag>&quot;");
+        etag::push_unquoted(&mut self.0, &etag::of(info));
+        self.fixed("&quot;</ETag>");
     }
 
     /// A name that clients give back as it is, such as a key in a list. Characters that no document can have are written as
@@ -156,6 +182,22 @@ mod tests {
         let mut writer = Writer(String::new());
         writer.value(&text);
         assert_eq!(writer.0, quick_xml::escape::escape(&text));
+    }
+
+    #[test]
+    fn listed_fields_are_written_as_any_other_text() {
+        let info = FileInfo {
+            file_id: vec![7; 16].into(),
+            updated_unix_ms: 1_767_323_045_678,
+            ..Default::default()
+        };
+        let (mut direct, mut escaped) = (Writer::with_capacity(9), Writer::new());
+        direct.time_and_etag(&info);
+        direct.number("Size", u64::MAX);
+        escaped.text("LastModified", "2026-01-02T03:04:05.000Z");
+        escaped.text("ETag", &etag::quoted(&etag::of(&info)));
+        escaped.text("Size", &u64::MAX.to_string());
+        assert_eq!(direct.0, escaped.0);
     }
 
     #[test]

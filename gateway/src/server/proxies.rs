@@ -8,9 +8,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use axum::extract::{ConnectInfo, Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
+use axum::extract::{ConnectInfo, Request};
 use dfs_types::{DfsError, ErrorCode};
 use http::HeaderMap;
 
@@ -68,6 +66,21 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.has(address))
     }
 
+    /// All that handles the request takes the address of the client for that of the connection, and finds [`PlainHttp`] if the
+    /// client has used no TLS. `port_has_tls` decides unless a trusted proxy says it.
+    pub(super) fn mark(&self, request: &mut Request, port_has_tls: bool) {
+        let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0.ip());
+        if !peer.and_then(|peer| self.client_has_tls(peer, request.headers())).unwrap_or(port_has_tls) {
+            request.extensions_mut().insert(PlainHttp);
+        }
+        let client = peer.map(|peer| self.client(peer, request.headers()));
+        if let (Some(client), Some(info)) =
+            (client, request.extensions_mut().get_mut::<ConnectInfo<SocketAddr>>())
+        {
+            info.0.set_ip(client);
+        }
+    }
+
     /// The address of the client, as far as somebody has said it whom we trust. `peer`: that of the connection.
     fn client(&self, peer: IpAddr, headers: &HeaderMap) -> IpAddr {
         let lines = headers.get_all("x-forwarded-for").iter().rev();
@@ -96,24 +109,6 @@ fn read_address(text: &[u8]) -> Option<IpAddr> {
     let text = std::str::from_utf8(text).ok()?.trim();
     let with_port = || text.parse::<SocketAddr>().ok().map(|address| address.ip());
     text.parse::<IpAddr>().ok().or_else(with_port).map(|address| address.to_canonical())
-}
-
-/// Middleware (`axum::middleware::from_fn_with_state`). All that is behind it takes the address of the client for that of the
-/// connection, and finds [`PlainHttp`] if the client has used no TLS. `port_has_tls` decides unless a trusted proxy says it.
-pub async fn middleware(
-    State((proxies, port_has_tls)): State<(TrustedProxies, bool)>,
-    mut request: Request,
-    next: Next,
-) -> Response {
-    let peer = request.extensions().get::<ConnectInfo<SocketAddr>>().map(|info| info.0);
-    if !peer.and_then(|peer| proxies.client_has_tls(peer.ip(), request.headers())).unwrap_or(port_has_tls) {
-        request.extensions_mut().insert(PlainHttp);
-    }
-    if let Some(mut address) = peer {
-        address.set_ip(proxies.client(address.ip(), request.headers()));
-        request.extensions_mut().insert(ConnectInfo(address));
-    }
-    next.run(request).await
 }
 
 #[cfg(test)]

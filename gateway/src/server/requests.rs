@@ -9,7 +9,7 @@
 //! is sent.
 
 use std::convert::Infallible;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -17,7 +17,6 @@ use std::time::Duration;
 use admission::{FairLimiter, Permit};
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{MatchedPath, Request, State};
-use axum::middleware::Next;
 use axum::response::Response;
 use bytes::Bytes;
 use dfs_client::{DfsError, ErrorCode};
@@ -25,7 +24,7 @@ use dfs_types::PrincipalId;
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MAX_HEADER_LIST_BYTES, MAX_URI_BYTES, RECALL_AFTER_MS};
 use futures::{FutureExt as _, stream};
 use http::header::CONTENT_LENGTH;
-use metrics::SharedString;
+use server_kit::middleware::Next;
 use tokio::time::Instant;
 use transport::RequestUser;
 use transport::body::{NextFrame, Observed};
@@ -60,13 +59,36 @@ impl Requests {
         Self { access_log, ..self }
     }
 
+    /// Passes a request to `next`, under a permit once its caller is known. The response keeps that until it is sent.
+    pub async fn admit<F: Future<Output = Response>>(
+        &self,
+        mut request: Request,
+        next: impl FnOnce(Request) -> F,
+    ) -> Response {
+        let begun = Instant::now();
+        let (method, route) = (method_label(&request), request.extensions().get::<MatchedPath>().cloned());
+        let user = RequestUser::default();
+        request.extensions_mut().insert(user.clone());
+        let entry = self.access_log.as_ref().map(|log| AccessEntry::begin(log, &request, &user));
+        let (response, place) = match check_head(&request) {
+            Ok(()) => self.run(user, pin!(next(request))).await,
+            Err(fault) => ((self.refuse)(fault), None),
+        };
+        let place = place.filter(|_| response.extensions().get::<OwnSlot>().is_none());
+        let timer = Timer::answered(begun, method, route.as_ref().map(MatchedPath::as_str), &response);
+        let response = until_sent(response, place, timer);
+        match entry {
+            Some(entry) => entry.follow(response),
+            None => response,
+        }
+    }
+
     /// Runs a request, and says which place it has. Requests that nobody has proved to be theirs have none.
     async fn run(
         &self,
         user: RequestUser,
-        work: impl Future<Output = Response>,
+        mut work: Pin<&mut impl Future<Output = Response>>,
     ) -> (Response, Option<Permit>) {
-        let mut work = pin!(work);
         let user = tokio::select! {
             biased;
             user = user.known() => user,
@@ -161,28 +183,9 @@ fn check_head(request: &Request) -> Result<(), Fault> {
     Err(Fault::malformed(text))
 }
 
-/// Middleware (`axum::middleware::from_fn_with_state`).
-pub async fn middleware(State(requests): State<Requests>, mut request: Request, next: Next) -> Response {
-    let begun = Instant::now();
-    let name = name(&request);
-    let user = RequestUser::default();
-    request.extensions_mut().insert(user.clone());
-    let entry = requests.access_log.as_ref().map(|log| AccessEntry::begin(log, &request, &user));
-    let refused = check_head(&request).err().map(requests.refuse);
-    let work = async move {
-        match refused {
-            Some(answer) => answer,
-            None => next.run(request).await,
-        }
-    };
-    let (response, place) = requests.run(user, work).await;
-    let place = place.filter(|_| response.extensions().get::<OwnSlot>().is_none());
-    let timer = Timer::answered(begun, name, &response);
-    let response = until_sent(response, place, timer);
-    match entry {
-        Some(entry) => entry.follow(response),
-        None => response,
-    }
+/// [`Requests::admit`] for `server_kit::middleware::from_fn_with_state`.
+pub async fn middleware(State(requests): State<Requests>, request: Request, next: Next) -> Response {
+    requests.admit(request, |request| next.run(request)).await
 }
 
 /// The response keeps its permit and `guard` until it is sent or given up. It ends early if the permit is recalled.
@@ -204,25 +207,21 @@ pub fn until_sent(
     response.map(|body| Body::new(Observed::new(body, hold)))
 }
 
-/// The pattern of the route with its method, or only the method if there are no routes, as on the port for S3.
-fn name(request: &Request) -> SharedString {
+/// A caller may send any word as the method.
+fn method_label(request: &Request) -> &'static str {
     let known = ["GET", "HEAD", "PUT", "POST", "DELETE", "OPTIONS"];
-    let method = known.into_iter().find(|known| *known == request.method().as_str()).unwrap_or("other");
-    match request.extensions().get::<MatchedPath>() {
-        Some(route) => format!("{method} {}", route.as_str()).into(),
-        None => method.into(),
-    }
+    known.into_iter().find(|known| *known == request.method().as_str()).unwrap_or("other")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use axum::Router;
-    use axum::middleware::from_fn_with_state;
     use axum::response::IntoResponse as _;
     use axum::routing::get;
     use futures::StreamExt as _;
     use server_kit::Problem;
+    use server_kit::middleware::from_fn_with_state;
     use tower::ServiceExt as _;
 
     /// A port that has these places, and on which requests of the user in their path never end. Those below `/long` are

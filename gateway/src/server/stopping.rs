@@ -3,7 +3,6 @@
 //! HTTP/1 cannot announce the end of an idle connection. If the port just closes it, a request that is on its way fails. So the
 //! ports serve a little longer, and each response tells its client to close the connection.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
@@ -20,13 +19,9 @@ pub(super) async fn after_notice(shutdown: Shutdown, health: Health, drain: Dura
     tokio::time::sleep(NOTICE.min(drain)).await;
 }
 
-/// For `tower::util::MapResponseLayer`, which allocates nothing for a request.
-pub(super) fn close_connections(shutdown: Shutdown) -> impl Fn(Response) -> Response + Clone {
-    let shutdown = Arc::new(shutdown);
-    move |mut response| {
-        if shutdown.is_triggered() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
-            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
-        }
-        response
+/// Tells the client to leave, if the gateway stops.
+pub(super) fn close_connection(shutdown: &Shutdown, response: &mut Response) {
+    if shutdown.is_triggered() && response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
 }

@@ -52,7 +52,7 @@ pub async fn caller_of_one_call(
     let Some(client) = client else {
         // Others may have the place meanwhile.
         drop(place);
-        return Ok((admit(gateway, head, request, signature).await?.0, body));
+        return Ok((Box::pin(admit(gateway, head, request, signature)).await?.0, body));
     };
     let user = if is_signed(&request) {
         None
@@ -98,7 +98,9 @@ async fn at_once(body: Body, most: usize) -> (Body, bool) {
         return (body, true);
     }
     // Copied together, because many small pieces take much more memory than what is in them.
-    let (mut rest, mut came, mut failure) = (body.into_data_stream(), BytesMut::new(), None);
+    let expected = body.size_hint().exact().map_or(most, |length| most.min(length as usize));
+    let (mut rest, mut came, mut failure) =
+        (body.into_data_stream(), BytesMut::with_capacity(expected), None);
     let read = async {
         while let Some(part) = rest.next().await {
             match part {
