@@ -182,6 +182,20 @@ async fn a_short_read_is_there_when_it_is_open_and_counts_like_others() {
     assert_eq!(read_through(&client, "/bucket/short").await, blake3::hash(&content));
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mebibyte_is_a_short_read_only_while_most_memory_is_free() {
+    let cluster = Cluster::start(3).await;
+    let content = data(MIB, 9);
+    cluster.client.put("/bucket/f", content.clone(), PutOptions::default()).await.unwrap();
+    let memory = Memory::new(8 * MIB as u64);
+    let client = cluster.client.with_shared_memory(&memory);
+    for (held, first_part) in [(0, MIB), (4 * MIB, MIB / 4)] {
+        let _held = memory.try_take(held as u64).unwrap();
+        let mut stream = client.open_read("/bucket/f", ReadRange::default()).await.unwrap();
+        assert!(stream.try_next().await.unwrap().unwrap() == content[..first_part], "{held} bytes are held");
+    }
+}
+
 /// Look-ups that a cache could answer. Only one test has a cache.
 static HITS: AtomicUsize = AtomicUsize::new(0);
 
