@@ -49,7 +49,7 @@ impl RecoveryService {
     /// The caller must be an admin according to the state of this server. `recorded::whole_call` has checked that before
     /// the request was read, but the right may have been taken away since.
     fn admit(&self, extensions: &Extensions, operation: Operation) -> Result<(), DfsError> {
-        auth::require_here(&self.operations, &Call::of(extensions)?, operation)
+        auth::require_here(&self.operations, &*Call::of(extensions)?, operation)
     }
 
     /// The same, and while there is a leader also according to that. Otherwise somebody whose key was revoked a moment
@@ -61,7 +61,7 @@ impl RecoveryService {
         }
         // It needs the same right as a backup. The audit log has both under one request id.
         let question = v1::ListPrincipalsRequest { limit: 1, ..Default::default() };
-        match self.operations.call(&Call::of(extensions)?, question).await {
+        match self.operations.call(&*Call::of(extensions)?, question).await {
             Err(error) if matches!(error.code, ErrorCode::Unauthenticated | ErrorCode::PermissionDenied) => {
                 Err(error)
             }
