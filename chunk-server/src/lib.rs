@@ -8,7 +8,6 @@
 //! - [`upkeep`]: compaction and scrub.
 //! - [`program`], [`server`]: wiring; [`settings`]: what an operator can set.
 
-mod allocator;
 pub mod blocking;
 pub mod control;
 pub mod data;

@@ -15,11 +15,14 @@ use crate::store::{StoreError, StoreKind};
 
 /// The buffer pool, for chunks that are encoded and their parity. These count in the memory for erasure coding.
 const POOLED_BYTES: usize = 48 << 20;
+/// HTTP/2 takes a new buffer for each message of a put. So many pools of the allocator each keep so much of what is freed.
+const KEPT_POOLS: u8 = 4;
+const KEPT_MIB: u8 = 16;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
     chunk_format::buffers::keep_buffers(POOLED_BYTES);
-    crate::allocator::keep_freed_memory();
+    admission::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
 }
 

@@ -34,7 +34,6 @@
 //! Every method fails with [`DfsError`], which has a code for programs and a sentence for people. `unknown_outcome`
 //! means that nobody knows whether the change was made. Look first, then decide.
 
-mod allocator;
 pub mod attributes;
 mod awake;
 mod calls;
@@ -66,8 +65,8 @@ mod signed;
 mod tries;
 mod watch;
 
+pub use admission::keep_freed_memory;
 pub use admission::{RateLimit, Reservation};
-pub use allocator::keep_freed_memory;
 pub use calls::InvitationOptions;
 pub use calls::{
     EndedLinks, FolderLinks, LEASE_RENEWAL, Lease, LockMode, MovedFolder, NewLink, QuotaOf, RenamedPrefix,

@@ -1,6 +1,7 @@
 //! Admission control: how a bounded resource is divided among callers, and who waits or is refused when it runs out.
 //! `OVERVIEW.md` beside this crate says which mechanism fits where. The values stand beside the code that they protect.
 
+mod allocator;
 mod byte_budget;
 mod concurrency_limiter;
 mod dynamic_threshold;
@@ -11,6 +12,7 @@ mod permit;
 mod rate_limit;
 mod wildcard;
 
+pub use allocator::keep_freed_memory;
 pub use byte_budget::ByteBudget;
 pub use concurrency_limiter::ConcurrencyLimiter;
 pub use dynamic_threshold::DynamicThreshold;
