@@ -108,7 +108,9 @@ def run_round(options: Options, rows: list[str], results: Results) -> None:
     if options.with_peers:
         peers = one_disk.PEERS if results.mode == ONE_DISK else CLUSTERED_PEERS
         systems += [kind(name, options.peers, folder, certificate) for name, kind in peers.items()]
-    if options.before:
+    if options.before and results.mode == ONE_DISK and not one_disk.can_serve(options.before):
+        print(f"BEFORE is left out: {options.before}/dfsctl has no command serve", file=sys.stderr)
+    elif options.before:
         systems.append(ours(BEFORE, options.before, folder, certificate, current=False))
     try:
         with ThreadPoolExecutor() as pool:

@@ -7,6 +7,7 @@ import contextlib
 import http.client
 import os
 import signal
+import subprocess
 from pathlib import Path
 
 from results import MINIO, MINIO_MD5, SEAWEEDFS
@@ -70,6 +71,10 @@ class Serve(System):
 
     def version(self) -> str:
         return output([self.programs / "dfsctl", "--version"], self.env).split()[1]
+
+
+def can_serve(programs: Path) -> bool:
+    return subprocess.run([programs / "dfsctl", "serve", "--help"], capture_output=True, check=False).returncode == 0
 
 
 def makes_bucket(env_file: Path) -> bool:
