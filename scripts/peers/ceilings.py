@@ -8,18 +8,18 @@ from meters import ALLOCATIONS, FSYNCS, MESSAGES
 
 LIMITED = (MESSAGES, ALLOCATIONS, FSYNCS)
 CEILINGS: dict[tuple[str, str], tuple[float, float, float]] = {
-    ("head", "gateway"): (3, 450, 0.5),
-    ("head", "leader"): (4, 700, 0.5),
-    ("head", "followers"): (4, 250, 0.5),
-    ("head", "chunk servers"): (1, 100, 0.5),
-    ("get", "gateway"): (6, 600, 0.5),
-    ("get", "leader"): (4, 900, 0.5),
-    ("get", "followers"): (4, 250, 0.5),
-    ("get", "chunk servers"): (3, 250, 0.5),
-    ("put", "gateway"): (8, 700, 0.5),
-    ("put", "leader"): (8, 2800, 2.5),
-    ("put", "followers"): (7, 2200, 5),
-    ("put", "chunk servers"): (9, 1100, 3.5),
+    ("head", "gateway"): (3, 225, 0.5),
+    ("head", "leader"): (4, 350, 0.5),
+    ("head", "followers"): (4, 125, 0.5),
+    ("head", "chunk servers"): (1, 50, 0.5),
+    ("get", "gateway"): (6, 300, 0.5),
+    ("get", "leader"): (4, 450, 0.5),
+    ("get", "followers"): (4, 125, 0.5),
+    ("get", "chunk servers"): (3, 125, 0.5),
+    ("put", "gateway"): (8, 350, 0.5),
+    ("put", "leader"): (8, 1400, 2.5),
+    ("put", "followers"): (7, 1100, 5),
+    ("put", "chunk servers"): (9, 550, 3.5),
 }
 
 # A ceiling rises by so much for each second that a request takes. That covers timers: the subtraction misses their
