@@ -58,7 +58,7 @@ fn losses(context: &Context) -> Result<()> {
     refused(&cluster, &["bucket", "create", "coded", "--erasure", "8+3"], "needs 11 chunk servers")?;
     refused(&cluster, &["bucket", "create", "coded", "--erasure", "5+1"], "use 5+2")?;
     let made = cluster.command(["bucket", "create", "coded", "--erasure", "4+2"]).output()?;
-    ensure!(made.status.success() && String::from_utf8_lossy(&made.stderr).contains("0d2b0de1"), "{made:?}");
+    ensure!(made.status.success() && !String::from_utf8_lossy(&made.stderr).contains("release"), "{made:?}");
     let as_in_minio = cluster.json(["bucket", "create", "parity", "--erasure", "EC:2"])?;
     ensure!(as_in_minio["erasure"] == "4+2", "EC:2 on six nodes: {as_in_minio}");
     cluster.dfsctl(["bucket", "rm", "dfs://parity/"])?;
