@@ -9,6 +9,8 @@ if [[ -n $ours || " $PGO_LIBRARIES " == *" ${CARGO_PKG_NAME:-?} "* ]]; then
     if [[ $PGO_FLAG == profile-generate=* ]]; then
       set -- "$@" -C debuginfo=0 -C llvm-args=-inline-threshold=0 -C llvm-args=-inlinehint-threshold=25
       set -- "$@" -C llvm-args=-fast-isel -C llvm-args=-optimize-regalloc=false
+      # rustc leaves this out when it counts, but the archive of scripts/rocksdb.sh links only with it.
+      set -- "$@" -C link-arg=-Wl,--gc-sections
     fi
     exec "$@" -C "$PGO_FLAG"
   fi
