@@ -30,9 +30,6 @@ doctor: ## check what a build needs, install it if allowed
 build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/ (QUICK=1: the quick build; PGO=1: guided by a profile)
 	@scripts/build.sh $(if $(filter 1,$(QUICK)),--quick)
 
-# What is shipped, and what the published figures measure, is guided by a profile (scripts/pgo.sh), unless PGO=0.
-dist images bench-peers: export PGO ?= 1
-
 dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart, an SBOM and their checksums into ./dist/ (IPFS=1: with the bridge)
 	@scripts/dist.sh
 

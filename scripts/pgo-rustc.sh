@@ -5,13 +5,9 @@ ours=''
 if [[ $1 == */scripts/rustc.sh ]]; then ours=1; fi
 if [[ -n $ours || " $PGO_LIBRARIES " == *" ${CARGO_PKG_NAME:-?} "* ]]; then
   if [[ " $* " == *" opt-level=3 "* || -n ${CARGO_BIN_NAME:-} ]]; then
-    # Programs that only count need neither line numbers nor speed. The counters are placed before these options apply.
-    if [[ $PGO_FLAG == profile-generate=* ]]; then
-      set -- "$@" -C debuginfo=0 -C llvm-args=-inline-threshold=0 -C llvm-args=-inlinehint-threshold=25
-      set -- "$@" -C llvm-args=-fast-isel -C llvm-args=-optimize-regalloc=false
-      # rustc leaves this out when it counts, but the archive of scripts/rocksdb.sh links only with it.
-      set -- "$@" -C link-arg=-Wl,--gc-sections
-    fi
+    # Programs that only count need no line numbers. rustc keeps their unused sections, but the archive of scripts/rocksdb.sh
+    # links only without them. LLVM's -fast-isel with -optimize-regalloc=false compiles sooner, but gave programs that crash.
+    if [[ $PGO_FLAG == profile-generate=* ]]; then set -- "$@" -C debuginfo=0 -C link-arg=-Wl,--gc-sections; fi
     exec "$@" -C "$PGO_FLAG"
   fi
 fi
