@@ -33,7 +33,7 @@ pub(super) enum Contents {
 pub(super) struct Disk {
     pub path: PathBuf,
     pub lock: Arc<File>,
-    /// The last attempt to write its files has succeeded.
+    /// The last attempt to write its files has succeeded, and it is not retired.
     pub is_writable: bool,
     /// Its label is still to be written.
     pub is_new: bool,

@@ -1,4 +1,4 @@
-//! Writes the manifest, and the files that follow from it, to every disk. A file that is right already is not touched.
+//! Writes the manifest, and the files that follow from it, to every disk in use. A file that is right already is not touched.
 
 use std::fs::{self, DirBuilder, OpenOptions, Permissions};
 use std::io::{self, Write as _};
@@ -29,8 +29,13 @@ impl Instance {
             self.manifest.generation += 1;
             self.saved = self.manifest.clone();
         }
+        // Not even the manifest goes to a retired disk, because it has keys too.
+        let in_use = self.disks.iter().filter(|(number, _)| !self.manifest.is_retired(**number));
         let outcomes: Vec<_> =
-            self.disks.iter().map(|(number, disk)| (*number, self.write_disk(*number, disk))).collect();
+            in_use.map(|(number, disk)| (*number, self.write_disk(*number, disk))).collect();
+        for (_, disk) in self.disks.iter_mut().filter(|(number, _)| self.manifest.is_retired(**number)) {
+            (disk.is_writable, disk.is_new) = (false, disk.is_new && !disk.file(LABEL).exists());
+        }
         let is_fatal = self.manifest.phase != Phase::Running || outcomes.iter().all(|(_, one)| one.is_err());
         for (number, outcome) in outcomes {
             self.disks.entry(number).and_modify(|disk| {
@@ -53,7 +58,7 @@ impl Instance {
         make_folder(&disk.file(""), 0o711)?;
         let label = serde_json::json!(Label { format: FORMAT, disk: number, manifest: manifest.clone() });
         write(&disk.file(LABEL), &format!("{label:#}\n"), Durability::Synced)?;
-        if manifest.kit.is_none() {
+        if manifest.kit.is_none() && !manifest.disks[&number].has_left() {
             self.kit.write(&disk.file(kit::FOLDER))?;
         }
         let derive = |name: &str, text: &str| write(&disk.file(name), text, Durability::Derived);

@@ -77,7 +77,12 @@ impl Instance {
         // Also after a first start that was cut off before any server ran.
         let is_unused =
             manifest.phase == Phase::Founding && !labelled.iter().any(|disk| disk.has_member_data());
-        let (kit, is_new) = match Kit::read(&kit_dirs(&manifest, labelled), &manifest.cluster_id) {
+        let numbered = found.iter().filter_map(|(_, contents, lock)| match contents {
+            Contents::Labelled(label) => Some((&label.disk, lock.as_ref()?)),
+            _ => None,
+        });
+        let dirs = kit_dirs(&manifest, numbered);
+        let (kit, is_new) = match Kit::read(&dirs, &manifest.cluster_id) {
             Err(_) if is_unused => (draw_cluster(&mut manifest, options)?, true),
             read => (read?, false),
         };
@@ -193,10 +198,15 @@ impl Instance {
     }
 }
 
-pub(super) fn kit_dirs<'d>(manifest: &Manifest, disks: impl IntoIterator<Item = &'d Disk>) -> Vec<PathBuf> {
+/// The kit of a retired disk is stale: with keys added to it, it could replace the one in use.
+pub(super) fn kit_dirs<'d>(
+    manifest: &Manifest,
+    disks: impl Iterator<Item = (&'d u32, &'d Disk)>,
+) -> Vec<PathBuf> {
+    let in_use = disks.filter(|(number, _)| !manifest.is_retired(**number));
     match &manifest.kit {
         Some(dir) => vec![dir.clone()],
-        None => disks.into_iter().map(|disk| disk.file(kit::FOLDER)).collect(),
+        None => in_use.map(|(_, disk)| disk.file(kit::FOLDER)).collect(),
     }
 }
 

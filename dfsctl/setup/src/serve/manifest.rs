@@ -103,6 +103,11 @@ impl DiskRecord {
     pub fn active_member(&self) -> Option<&MemberRecord> {
         self.member.as_ref().filter(|member| member.state != MemberState::Removed)
     }
+
+    /// A member that outlasts the node on its disk still needs the master key.
+    pub fn has_left(&self) -> bool {
+        self.removed && self.active_member().is_none()
+    }
 }
 
 impl Manifest {
@@ -116,6 +121,12 @@ impl Manifest {
 
     pub fn address(&self, port: u16) -> String {
         address(&self.host, port.into())
+    }
+
+    /// Whether nothing is written to this disk. If all have left, the gateway still needs its files on them.
+    pub fn is_retired(&self, disk: u32) -> bool {
+        self.disks.get(&disk).is_some_and(DiskRecord::has_left)
+            && !self.disks.values().all(DiskRecord::has_left)
     }
 
     /// With the numbers of their disks.

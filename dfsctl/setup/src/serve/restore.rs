@@ -87,8 +87,9 @@ impl Instance {
     /// Beside the backup only if no other disk is there.
     pub fn place_restored_member(&mut self, backup: &Path) {
         let backup = backup.canonicalize().unwrap_or_default();
-        let rank = |(_, disk): &(&u32, &Disk)| {
-            (!disk.has_member_data(), disk.path.canonicalize().is_ok_and(|path| backup.starts_with(path)))
+        let rank = |(number, disk): &(&u32, &Disk)| {
+            let has_backup = disk.path.canonicalize().is_ok_and(|path| backup.starts_with(path));
+            (!disk.has_member_data(), self.manifest.disks[*number].removed, has_backup)
         };
         let Some((&number, _)) = self.disks.iter().min_by_key(rank) else { return };
         let former: Vec<_> =

@@ -36,7 +36,12 @@ impl Instance {
             }
             reap_orphans();
             let now = Instant::now();
-            if self.follow_disks().await | self.follow_kit() {
+            let (have_disks_changed, has_kit_changed) = (self.follow_disks().await, self.follow_kit());
+            if has_kit_changed && let Some(client) = &client {
+                // Without an answer the key spreads all the same: members may be waiting for it.
+                let _ = timeout(DISK_POLL, self.follow_removals(client)).await;
+            }
+            if have_disks_changed || has_kit_changed {
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
                 (cluster_due, renewal_due) = (now, now);
@@ -53,7 +58,11 @@ impl Instance {
             {
                 cluster_due = now + CLUSTER_POLL;
             }
-            if self.manifest != self.saved || self.disks.values().any(|disk| !disk.is_writable) {
+            let has_failed_write = self
+                .disks
+                .iter()
+                .any(|(number, disk)| !disk.is_writable && !self.manifest.is_retired(*number));
+            if self.manifest != self.saved || has_failed_write {
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
             }
@@ -88,9 +97,16 @@ impl Instance {
         Ok(members? && nodes)
     }
 
+    /// Notes the disks that have left since the last poll.
+    async fn follow_removals(&mut self, client: &Client) -> Result<bool, CliError> {
+        self.follow_nodes(client).await?;
+        // One round removes the member of a removed disk, and the next sees that it has gone.
+        Ok(self.follow_members(client).await? || self.follow_members(client).await?)
+    }
+
     /// Returns whether an operator has changed it.
     fn follow_kit(&mut self) -> bool {
-        let read = Kit::read(&kit_dirs(&self.manifest, self.disks.values()), &self.manifest.cluster_id);
+        let read = Kit::read(&kit_dirs(&self.manifest, self.disks.iter()), &self.manifest.cluster_id);
         self.report("kit", read).is_some_and(|kit| !std::mem::replace(&mut self.kit, kit).equals(&self.kit))
     }
 
@@ -108,4 +124,72 @@ fn reap_orphans() {
     while std::process::id() == 1
         && matches!(rustix::process::wait(WaitOptions::NOHANG | WNOTHREAD), Ok(Some(_)))
     {}
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::fs;
+
+    use clap::{Args as _, FromArgMatches as _};
+
+    use super::*;
+    use crate::Output;
+    use crate::serve::disk::Disk;
+    use crate::serve::endpoint::EndpointArgs;
+    use crate::serve::manifest::Manifest;
+
+    fn without_disks() -> Instance {
+        let matches = EndpointArgs::augment_args(clap::Command::new("serve")).get_matches_from(["serve"]);
+        let (kit, admin_key) = Kit::draw().unwrap();
+        Instance {
+            manifest: Manifest { cluster_id: kit.cluster.to_string(), admin_key, ..Manifest::default() },
+            saved: Manifest::default(),
+            kit,
+            paths: Vec::new(),
+            disks: BTreeMap::new(),
+            endpoint: EndpointArgs::from_arg_matches(&matches).unwrap().resolve(None).unwrap(),
+            processes: BTreeMap::new(),
+            replacements: BTreeMap::new(),
+            backup: None,
+            has_served: false,
+            note: None,
+            warnings: BTreeMap::new(),
+            output: Output::default(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_disk_that_has_left_gets_no_new_key() {
+        const KEYS: &str = "recovery-kit/master.key";
+        let (dir, mut instance) = (tempfile::tempdir().unwrap(), without_disks());
+        let folder = |number: u32| dir.path().join(number.to_string());
+        let file = |number: u32, name: &str| folder(number).join("metadata").join(name);
+        let read = |number: u32, name: &str| fs::read_to_string(file(number, name)).unwrap();
+        let add_key = |number: u32, generation: u32| {
+            let text = format!("{}\n{generation}:{generation:064}\n", read(number, KEYS).trim_end());
+            fs::write(file(number, KEYS), text).unwrap();
+        };
+        for number in 1..=3 {
+            fs::create_dir(folder(number)).unwrap();
+            instance.attach(number, Disk::lock(&folder(number)).await.unwrap());
+        }
+        instance.manifest.add_member(3);
+        instance.save().unwrap();
+        let on_second = || [KEYS, "admin.key", "serve.json"].map(|name| read(2, name));
+        let before = on_second();
+
+        for number in [2, 3] {
+            instance.manifest.disks.get_mut(&number).unwrap().removed = true;
+        }
+        instance.manifest.admin_key = "another".to_owned();
+        add_key(1, 2);
+        assert!(instance.follow_kit());
+        instance.save().unwrap();
+        assert_eq!(on_second(), before);
+        assert_eq!(read(3, KEYS), read(1, KEYS), "its member needs the key");
+
+        add_key(2, 3);
+        assert!(!instance.follow_kit(), "a stale kit must not replace the one in use");
+    }
 }
