@@ -110,6 +110,27 @@ def two_disks():
     server.stop()
 
 
+def removed_disks():
+    """One has a member and one has none. The key is added before serve's next look at the cluster."""
+
+    def keys(disk):
+        return Path(disk, "metadata/recovery-kit/master.key").read_text()
+
+    server = serve(*"pqrst")
+    before = keys("p")
+    for name in ("main-disk3", "main-disk5"):
+        said = dfsctl("machine remove", name).stdout
+        assert "without the folder" in said and "dfsctl leave" not in said, said
+    dfsctl("key add p/metadata/recovery-kit/master.key")
+    until("the key on the disks in use", lambda: keys("p") == keys("q") == keys("s"))
+    server.stop()
+    dfsctl("key add p/metadata/recovery-kit/master.key")
+    server = serve(*"pqrst")
+    until("the next key on them", lambda: keys("p") == keys("q") == keys("s"))
+    server.stop()
+    assert keys("r") == keys("t") == before != keys("p")
+
+
 def full_disk():
     insert_new("small", "400M")
     server = serve("small")
@@ -124,4 +145,4 @@ def full_disk():
     server.stop()
 
 
-run_cases(three_disks, two_disks, full_disk)
+run_cases(three_disks, two_disks, removed_disks, full_disk)

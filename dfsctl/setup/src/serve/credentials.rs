@@ -44,8 +44,14 @@ impl Instance {
         Ok(Tls::server(self.kit.root.cert_pem().as_bytes(), chain.as_bytes(), key.as_bytes()).map(drop)?)
     }
 
+    /// The disk of a member is the first to get a new key.
     fn recovery_kit(&self) -> Result<RecoveryKit, CliError> {
-        RecoveryKit::open_with(&self.kit_dir(self.home()?), super::kit::key_command().as_deref())
+        let staying = self.manifest.own_members().filter(|(number, _)| !self.manifest.disks[number].removed);
+        let disk = staying.filter_map(|(number, _)| self.disks.get(&number)).find(|disk| disk.is_writable);
+        RecoveryKit::open_with(
+            &self.kit_dir(disk.map_or_else(|| self.home(), Ok)?),
+            super::kit::key_command().as_deref(),
+        )
     }
 
     pub async fn install_issuer(&self, client: &Client) -> Result<(), CliError> {

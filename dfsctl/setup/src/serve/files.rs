@@ -9,7 +9,7 @@ use super::disk::{Disk, LABEL};
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY, key_command};
 use super::manifest::{FORMAT, Label, Phase};
-use crate::machine::disk_layout::member_dir;
+use crate::machine::disk_layout::{MEMBERS, member_dir};
 use crate::{CliError, private_file};
 
 /// In [`super::manifest::Manifest::s3_env`].
@@ -49,6 +49,17 @@ impl Instance {
         Ok(())
     }
 
+    /// A new master key waits until the cluster has said that the disk is still its own. Only members cannot wait for that.
+    fn may_get_kit(&self, number: u32, disk: &Disk) -> bool {
+        let record = &self.manifest.disks[&number];
+        let has_member = record.active_member().is_some();
+        if record.removed {
+            // One of more members is about to be removed too.
+            return has_member && self.manifest.members.len() < MEMBERS;
+        }
+        self.knows_removals || has_member || !disk.file(kit::FOLDER).join(MASTER_KEY).exists()
+    }
+
     fn write_disk(&self, number: u32, disk: &Disk) -> Result<(), CliError> {
         if !disk.is_in_place() {
             return Err(CliError::failed(format!("the disk at {} has gone", disk.path.display())));
@@ -58,7 +69,7 @@ impl Instance {
         make_folder(&disk.file(""), 0o711)?;
         let label = serde_json::json!(Label { format: FORMAT, disk: number, manifest: manifest.clone() });
         write(&disk.file(LABEL), &format!("{label:#}\n"), Durability::Synced)?;
-        if manifest.kit.is_none() && !manifest.disks[&number].has_left() {
+        if manifest.kit.is_none() && self.may_get_kit(number, disk) {
             self.kit.write(&disk.file(kit::FOLDER))?;
         }
         let derive = |name: &str, text: &str| write(&disk.file(name), text, Durability::Derived);

@@ -42,6 +42,8 @@ pub(super) struct Instance {
     /// By disk: waits until the cluster can give up its predecessor.
     pub replacements: BTreeMap<u32, JoinHandle<Result<(), CliError>>>,
     pub backup: Option<BackupRun>,
+    /// The cluster has listed its removed nodes since the kit or the disks last changed.
+    pub knows_removals: bool,
     /// The gateway was started.
     pub has_served: bool,
     pub note: Option<ServeNote>,
@@ -96,6 +98,7 @@ impl Instance {
             processes: BTreeMap::new(),
             replacements: BTreeMap::new(),
             backup: None,
+            knows_removals: false,
             has_served: false,
             note: None,
             warnings: BTreeMap::new(),

@@ -112,6 +112,7 @@ impl Instance {
                 }
             }
         }
+        self.knows_removals = true;
         Ok(are_up)
     }
 

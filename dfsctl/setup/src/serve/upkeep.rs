@@ -25,6 +25,7 @@ impl Instance {
     pub async fn keep_up(&mut self, mut hangup: Signal) -> Result<(), CliError> {
         let (mut cluster_due, mut renewal_due) = (Instant::now(), Instant::now());
         let (mut client, mut failures) = (None, 0);
+        let mut has_kit_spread = false;
         loop {
             if timeout(DISK_POLL, hangup.recv()).await.is_ok() {
                 self.reload(&self.manifest.gateway_name());
@@ -37,11 +38,12 @@ impl Instance {
             reap_orphans();
             let now = Instant::now();
             let (have_disks_changed, has_kit_changed) = (self.follow_disks().await, self.follow_kit());
-            if has_kit_changed && let Some(client) = &client {
-                // Without an answer the key spreads all the same: members may be waiting for it.
-                let _ = timeout(DISK_POLL, self.follow_removals(client)).await;
-            }
             if have_disks_changed || has_kit_changed {
+                (self.knows_removals, has_kit_spread) = (false, false);
+                if has_kit_changed && let Some(client) = &client {
+                    // Without a response, members get the key all the same: they may be waiting for it.
+                    let _ = timeout(DISK_POLL, self.follow_nodes(client)).await;
+                }
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
                 (cluster_due, renewal_due) = (now, now);
@@ -62,7 +64,8 @@ impl Instance {
                 .disks
                 .iter()
                 .any(|(number, disk)| !disk.is_writable && !self.manifest.is_retired(*number));
-            if self.manifest != self.saved || has_failed_write {
+            if self.manifest != self.saved || has_failed_write || (self.knows_removals && !has_kit_spread) {
+                has_kit_spread = self.knows_removals;
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
             }
@@ -95,13 +98,6 @@ impl Instance {
         }
         *kept = Some(client);
         Ok(members? && nodes)
-    }
-
-    /// Notes the disks that have left since the last poll.
-    async fn follow_removals(&mut self, client: &Client) -> Result<bool, CliError> {
-        self.follow_nodes(client).await?;
-        // One round removes the member of a removed disk, and the next sees that it has gone.
-        Ok(self.follow_members(client).await? || self.follow_members(client).await?)
     }
 
     /// Returns whether an operator has changed it.
@@ -152,6 +148,7 @@ mod tests {
             processes: BTreeMap::new(),
             replacements: BTreeMap::new(),
             backup: None,
+            knows_removals: false,
             has_served: false,
             note: None,
             warnings: BTreeMap::new(),
@@ -170,7 +167,7 @@ mod tests {
             let text = format!("{}\n{generation}:{generation:064}\n", read(number, KEYS).trim_end());
             fs::write(file(number, KEYS), text).unwrap();
         };
-        for number in 1..=3 {
+        for number in 1..=4 {
             fs::create_dir(folder(number)).unwrap();
             instance.attach(number, Disk::lock(&folder(number)).await.unwrap());
         }
@@ -186,8 +183,12 @@ mod tests {
         add_key(1, 2);
         assert!(instance.follow_kit());
         instance.save().unwrap();
-        assert_eq!(on_second(), before);
+        assert_eq!(on_second(), before, "it has left");
         assert_eq!(read(3, KEYS), read(1, KEYS), "its member needs the key");
+        assert_ne!(read(4, KEYS), read(1, KEYS), "the cluster may have removed it");
+        instance.knows_removals = true;
+        instance.save().unwrap();
+        assert_eq!((read(4, KEYS), on_second()), (read(1, KEYS), before));
 
         add_key(2, 3);
         assert!(!instance.follow_kit(), "a stale kit must not replace the one in use");
