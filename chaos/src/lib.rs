@@ -52,6 +52,7 @@ mod shapes;
 mod shell;
 mod stopped_state;
 mod stored_keys;
+mod storm;
 mod stranger;
 mod transcript;
 pub mod wait;
