@@ -1,7 +1,6 @@
 //! `dfsctl mount` under real programs and faults. The scripts are in `chaos/mount/`; `CHAOS_CASES` names single cases of one.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use anyhow::{Result, ensure};
 
@@ -113,7 +112,7 @@ pub const UPGRADE: Scenario = Scenario {
                 "it needs the programs of a former release, which `make test-upgrade` builds",
             );
         };
-        let python = interpreter(false)?;
+        let python = python::for_mounts(false)?;
         let cluster = Cluster::prepare(&ClusterOptions::default())?;
         cluster.up_with(&Path::new(&former).canonicalize()?)?;
         run_on(&cluster, context, &python, "upgrade.py", None)
@@ -127,24 +126,10 @@ fn one_member() -> ClusterOptions {
 }
 
 fn run_script(context: &Context, script: &str, options: &ClusterOptions, tools: Option<&Path>) -> Result<()> {
-    let python = interpreter(options.gateways > 0)?;
+    let python = python::for_mounts(options.gateways > 0)?;
     run_on(&Cluster::start(options)?, context, &python, script, tools)
 }
 
-/// Fails on a machine that cannot mount.
-fn interpreter(with_s3: bool) -> Result<PathBuf> {
-    needs::root()?;
-    if !Path::new("/dev/fuse").exists() {
-        return needs::missing("it needs FUSE");
-    }
-    if with_s3 {
-        needs::installed("venv.sh", "chaos/s3/requirements.txt")
-    } else {
-        needs::program(&["python3"], "python3 python3-venv")
-    }
-}
-
-/// The script has a mount namespace of its own, so no mount outlives it.
 fn run_on(
     cluster: &Cluster,
     context: &Context,
@@ -152,12 +137,7 @@ fn run_on(
     script: &str,
     tools: Option<&Path>,
 ) -> Result<()> {
-    let mut isolated = Command::new("setpriv");
-    isolated
-        .args(["--pdeathsig", "TERM", "unshare", "--mount", "--propagation", "private"])
-        .arg(python)
-        .args(["-B", "-u"]);
-    let status = python::script(isolated, &format!("mount/{script}"), cluster)
+    let status = python::script(python::with_own_mounts(python), &format!("mount/{script}"), cluster)
         .args(std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace())
         // A virtual environment on the mount writes its bytecode there.
         .env_remove("PYTHONDONTWRITEBYTECODE")
