@@ -2,19 +2,18 @@
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::{Context, Scenario, rounds};
+use super::{Context, Scenario};
 use crate::census;
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::Cluster;
 use crate::content;
 use crate::load::Load;
 use crate::net::Net;
 use crate::scenario::{Tier, Weight};
-use crate::storm;
-use crate::wait::until;
+use crate::storm::{self, PEACE};
 
 pub const COMBINED: Scenario = Scenario {
     name: "combined",
@@ -27,8 +26,6 @@ pub const COMBINED: Scenario = Scenario {
 };
 
 const SECONDS: u64 = 35;
-/// How long the cluster may need after the last fault until all servers are ready, and then until all copies are there.
-const PEACE: Duration = Duration::from_secs(60);
 /// Bytes of the files put: empty, inline, at the border, one chunk, several.
 const LENGTHS: [u64; 6] = [0, 1000, 16 * 1024, 100_000, 5 << 20, 20 << 20];
 
@@ -78,22 +75,14 @@ fn files(cluster: &Cluster, seed: u64, stop: &AtomicBool) -> Result<PutTally> {
 }
 
 fn combined(context: &Context) -> Result<()> {
-    let seconds = rounds("CHAOS_SECONDS", SECONDS);
-    // Short times, so that nodes are declared down and repaired during the run.
-    let options = ClusterOptions::default()
-        .chunk_servers(4)
-        .set("DFS_NODE_SUSPECT_MS", 2000)
-        .set("DFS_NODE_DOWN_MS", 4000)
-        .set("DFS_REPAIR_DELAY_MS", 2000)
-        .set("DFS_TRASH_PERIOD_MS", 5000)
-        .set("DFS_CHALLENGE_INTERVAL_MS", 10_000);
-    let (cluster, net) = Net::start(&options, context.seed)?;
+    let seconds = storm::seconds(SECONDS);
+    let (cluster, net) = Net::start(&storm::options(), context.seed)?;
     cluster.dfsctl(["bucket", "create", "combined"])?;
     let load = Load::start(&cluster, context.seed, 4, &[])?;
     let stop = AtomicBool::new(false);
     let (stormed, put) = std::thread::scope(|scope| {
         let putter = scope.spawn(|| files(&cluster, context.seed, &stop));
-        let stormed = storm::run(context.seed, &cluster, &net, seconds);
+        let stormed = storm::run(context.seed, &cluster, &net, seconds, || Ok(()));
         stop.store(true, Ordering::Relaxed);
         (stormed, putter.join().expect("the putter does not panic"))
     });
@@ -102,22 +91,14 @@ fn combined(context: &Context) -> Result<()> {
     let PutTally { kept, succeeded, failed } = put?;
     cluster.all_ready(PEACE)?;
     let history = load.stop().with_context(|| cluster.log_tails(8))?;
-    cluster
-        .no_deficits(PEACE)
-        .with_context(|| format!("{}\n{}", cluster_status(&cluster), cluster.log_tails(12)))?;
+    storm::repaired(&cluster)?;
     let well = peace.elapsed();
     for (label, length) in &kept {
         let back = cluster.dfsctl(["cat", &format!("dfs://combined/{label}")]);
         let back = back.with_context(|| format!("{label} was acknowledged"))?;
         content::check_reader(&back[..], context.seed, label, *length).context(label.clone())?;
     }
-    until("every node to pass its challenges", PEACE, || {
-        let nodes = cluster.json(["node", "ls"])?;
-        for node in nodes["nodes"].as_array().context("no nodes")? {
-            ensure!(node["distrusted"] == false && !node["last_proof"].is_null(), "{node}");
-        }
-        Ok(())
-    })?;
+    storm::proven(&cluster)?;
     let census = census::take(&cluster)?;
     println!(
         "{succeeded} files acknowledged, {failed} puts failed; all well {:.1} s after the last fault; {} operations in the history; \
@@ -127,8 +108,4 @@ fn combined(context: &Context) -> Result<()> {
     );
     ensure!(succeeded > failed, "{failed} puts failed, {succeeded} succeeded");
     Ok(())
-}
-
-fn cluster_status(cluster: &Cluster) -> String {
-    cluster.json(["cluster", "status"]).map_or_else(|error| format!("{error:#}"), |status| status.to_string())
 }
