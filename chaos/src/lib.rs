@@ -6,8 +6,8 @@
 //! The scenarios are in `scenarios/`. What several of them need is beside that folder: [`cluster`] starts and ends servers,
 //! [`ledger`] knows which puts were acknowledged and [`calls`] which calls were made, [`load`] writes and reads with several
 //! clients at once and [`history`] checks their answers, [`census`] compares metadata and disks, [`faults`] and [`net`] break
-//! disks, clocks and connections. `abuse` has the requests of people who mean harm, and `intruders` those who call while
-//! others work. These helpers call no scenario, and scenarios do not call each other.
+//! disks, clocks and connections, and [`storm`] mixes faults. `abuse` has the requests of people who mean harm, and
+//! `intruders` those who call while others work. These helpers call no scenario, and scenarios do not call each other.
 //!
 //! A scenario sends signals only to processes that its own cluster started.
 
@@ -52,7 +52,7 @@ mod shapes;
 mod shell;
 mod stopped_state;
 mod stored_keys;
-mod storm;
+pub mod storm;
 mod stranger;
 mod transcript;
 pub mod wait;

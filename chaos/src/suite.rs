@@ -14,7 +14,7 @@ use std::{process, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use chaos::wait::{PATIENCE, ended};
-use chaos::{Context, Scenario, Weight, is_full_size};
+use chaos::{Context, Scenario, Weight, is_full_size, storm};
 use libtest_mimic::{Arguments, Failed, Trial};
 use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
@@ -142,6 +142,8 @@ impl Suite {
     /// Waits for the end of a scenario, and ends it after the time limit or at an interruption.
     fn wait(&self, scenario: &Scenario, mut child: Child) -> Result<()> {
         let limit = if is_full_size() { FULL_TIME_LIMIT } else { scenario.time_limit };
+        // The limits allow for a storm of the usual length.
+        let limit = limit.saturating_add(Duration::from_secs(storm::seconds(0)));
         let began = Instant::now();
         while began.elapsed() < limit && !self.is_interrupted() {
             if let Some(status) = ended(&mut child, POLL)? {
