@@ -116,6 +116,6 @@ case $kind in
   # Each run draws and prints its seeds. CHAOS_SEED sets one, and CHAOS_SECONDS the length of the mixture. With CHAOS_FULL,
   # scenarios do all that they can.
   chaos) CHAOS_FULL=1 CHAOS_SECONDS=${CHAOS_SECONDS:-300} "$here/bin/chaos" test "${chosen[@]}" ;;
-  soak) CHAOS_SECONDS=${CHAOS_SECONDS:-3600} "$here/bin/chaos" run combined ;;
+  soak) CHAOS_SECONDS=${CHAOS_SECONDS:-3600} "$here/bin/chaos" run soak ;;
   *) die "unknown tests: $kind" ;;
 esac
