@@ -291,5 +291,14 @@ fn backup_and_restore(context: &Context) -> Result<()> {
     .with_context(|| cluster.log_tails(12))?;
     let back = cluster.dfsctl(["cat", "dfs://others/put-after"])?;
     content::check_reader(&back[..], seed, "returned", 9 << 20)?;
-    ledger.check()
+    ledger.check()?;
+
+    // The restored state lists the chunk servers as up. Until they were down, fsck counted their copies.
+    backup()?;
+    cluster.kill_these(&cluster.names("chunk-server")?)?;
+    replace_all_members(&cluster)?;
+    cluster.json([Path::new("cluster"), Path::new("restore"), &folder])?;
+    let found = fsck(&cluster)?;
+    ensure!(found["files_lost"].as_u64() > Some(1), "without any chunk server: {found}");
+    Ok(())
 }

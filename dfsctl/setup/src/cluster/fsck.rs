@@ -6,9 +6,10 @@ mod verify;
 
 use std::collections::BTreeSet;
 
-use dfs_client::{Client, Progress, v1};
+use dfs_client::{Client, ErrorCode, Progress, v1};
 use serde_json::{Value, json};
 
+use crate::node::liveness::{settled_status, unconfirmed};
 use crate::node::missing_chunks;
 use crate::progress::Bar;
 use crate::{CliError, Context, Exit, format, table};
@@ -21,7 +22,8 @@ const MOST_LISTED: usize = 10_000;
 
 /// Check how many copies every file has. The exit code is 1 if some are missing, and 7 if content is lost
 ///
-/// Looks at all versions that are kept, also those of deleted and overwritten files.
+/// Looks at all versions that are kept, also those of deleted and overwritten files. It first waits up to 30 s for
+/// chunk servers that are neither heard nor down, or not counted yet after a restore. If any is left, the exit code is 1.
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  dfsctl cluster fsck\n  dfsctl cluster fsck photos\n  dfsctl cluster fsck --verify photos\n  dfsctl cluster fsck --output json | jq -r '.files[].path'"
@@ -51,6 +53,8 @@ struct Census {
     versions_unchecked: u64,
     unchecked: Vec<v1::UncheckedVersion>,
     last: Option<Last>,
+    /// Nodes whose copies were counted on no evidence. None: the caller may not ask.
+    nodes_unconfirmed: Option<Vec<String>>,
 }
 
 /// The last version that lacked copies. The next one may be of the same file, or another part of the same version.
@@ -85,9 +89,14 @@ pub async fn run(args: FsckArgs, context: &Context) -> Result<(), CliError> {
 }
 
 async fn count(client: &Client, buckets: &[String], context: &Context) -> Result<Census, CliError> {
+    let nodes_unconfirmed = match settled_status(client, awaited, context.output).await {
+        Ok(status) => Some(unconfirmed(&status).map(|node| node.node_id.clone()).collect()),
+        Err(error) if error.code == ErrorCode::PermissionDenied => None,
+        Err(error) => return Err(error.into()),
+    };
     let progress = Progress::new();
     let _bar = Bar::follow(context.output, &progress, Some(0));
-    let mut census = Census::default();
+    let mut census = Census { nodes_unconfirmed, ..Census::default() };
     let mut cursor = String::new();
     loop {
         let part = client.check_copies(buckets, &cursor).await?;
@@ -101,7 +110,18 @@ async fn count(client: &Client, buckets: &[String], context: &Context) -> Result
     }
 }
 
+/// A dead node that drains never becomes down, so it is named without a wait.
+fn awaited(status: &v1::ClusterStatusResponse) -> Vec<&str> {
+    let can_settle = |node: &&v1::NodeInfo| node.is_alive || node.state() != v1::NodeState::Draining;
+    unconfirmed(status).filter(can_settle).map(|node| node.node_id.as_str()).collect()
+}
+
 impl Census {
+    fn unconfirmed_names(&self) -> Option<String> {
+        let names: Vec<&str> = self.nodes_unconfirmed.iter().flatten().map(String::as_str).collect();
+        (!names.is_empty()).then(|| cluster_health::text::names(&names))
+    }
+
     fn add(&mut self, part: v1::CheckCopiesResponse) {
         self.files += part.files;
         self.versions += part.versions;
@@ -173,6 +193,7 @@ fn report(
         "files_partial": census.is_partial,
         "versions_unchecked": census.versions_unchecked,
         "unchecked": census.unchecked.iter().map(unchecked_json).collect::<Vec<_>>(),
+        "nodes_unconfirmed": census.nodes_unconfirmed,
         "verification": verification.map(Verification::json),
     });
     context.output.result(&value, || match verification {
@@ -196,7 +217,14 @@ fn verdict(census: &Census, status: Option<&v1::ClusterStatusResponse>) -> Resul
                 advice: None,
             });
         }
-        (0, 0) if waiting(status).is_empty() => return Ok(()),
+        (0, 0) if waiting(status).is_empty() => {
+            let Some(names) = census.unconfirmed_names() else { return Ok(()) };
+            return Err(CliError::failed(format!("the copies on {names} are not confirmed, so files may lack some"))
+                .with_hint(
+                    "start those that do not run, and ask again. After a restore, `dfsctl cluster status` says how many \
+                     chunk servers are counted",
+                ));
+        }
         // The copies are still listed, so no file seems to lack any.
         (0, 0) => (
             Exit::Failed,
@@ -267,6 +295,11 @@ fn text(census: &Census, status: Option<&v1::ClusterStatusResponse>) -> String {
             "cluster  {} chunks lack copies; {} are in the trash; {} copies are being deleted",
             status.deficits, status.trash_chunks, status.pending_purges
         ));
+    }
+    if let Some(names) = census.unconfirmed_names() {
+        lines.push(format!("unknown  the copies on {names} are counted as present, but are not confirmed"));
+    } else if census.nodes_unconfirmed.is_none() {
+        lines.push("unknown  whether the chunk servers answer: this credential may not ask".to_owned());
     }
     if !census.worst.is_empty() {
         let header = ["COPIES", "CHUNK", "VERSION", "FILE"];
@@ -347,6 +380,16 @@ mod tests {
         assert!(verdict(&census, Some(&status(false))).is_ok() && verdict(&census, None).is_ok());
         let error = verdict(&census, Some(&status(true))).unwrap_err();
         assert_eq!((error.exit, error.hint), (Exit::Failed, Some(says)));
+    }
+
+    /// Just after a restore, `fsck` said "0 lost" and exited with 0, although every chunk server was gone.
+    #[test]
+    fn copies_that_no_node_has_confirmed_are_named() {
+        let census = Census { nodes_unconfirmed: Some(vec!["n1".into(), "n2".into()]), ..Census::default() };
+        let error = verdict(&census, None).unwrap_err();
+        assert!(error.exit == Exit::Failed && error.message.contains("n1, n2"), "{error:?}");
+        let lacking = Census { files_lacking: 1, ..census };
+        assert!(text(&lacking, None).contains("the copies on n1, n2"));
     }
 
     #[test]

@@ -119,7 +119,7 @@ fn space(status: &v1::ClusterStatusResponse) -> String {
         format::percent(sum(&disks, node::taken), capacity),
         format::size(capacity),
         format::size(used),
-        all.iter().filter(|node| node.is_alive).count(),
+        all.iter().filter(|node| node.is_alive && !node::liveness::is_unheard(node)).count(),
         all.len()
     )
 }

@@ -1,6 +1,7 @@
 //! `dfsctl node`.
 
 pub mod drain;
+pub(crate) mod liveness;
 pub mod pending_inventory;
 pub mod redundancy;
 
@@ -223,6 +224,12 @@ pub fn listed(nodes: &[v1::NodeInfo]) -> String {
         lines +=
             &format!("\n{name} is much slower than the others: check its network link, its MTU and its disk");
     }
+    let unheard: Vec<&str> =
+        nodes.iter().filter(|node| liveness::is_unheard(node)).map(|node| node.node_id.as_str()).collect();
+    if !unheard.is_empty() {
+        let names = cluster_health::text::names(&unheard);
+        lines += &format!("\nthis leader has not heard from {names} yet: ask again in a few seconds");
+    }
     for says in nodes.iter().filter_map(missing_chunks) {
         lines += &format!("\n{says}");
     }
@@ -233,6 +240,7 @@ pub fn listed(nodes: &[v1::NodeInfo]) -> String {
 fn shown_state(node: &v1::NodeInfo) -> &'static str {
     match (node.state(), node.disk_state()) {
         _ if !node.waits_for.is_empty() => "waiting",
+        (v1::NodeState::Up, _) if liveness::is_unheard(node) => "unheard",
         (v1::NodeState::Up, _) if node.distrusted => "distrusted",
         (v1::NodeState::Up, disk @ (v1::DiskState::Full | v1::DiskState::ReadOnly)) => disk.word(),
         (v1::NodeState::Up, _) if node.write_stalled_ms > 0 => "stalled",
@@ -272,11 +280,21 @@ pub(crate) fn node_json(node: &v1::NodeInfo) -> Value {
 mod tests {
     use super::*;
 
+    /// After a restore, nodes that were long gone were listed as `up`.
+    #[test]
+    fn a_node_that_the_leader_has_not_heard_is_not_listed_as_up() {
+        let state = v1::NodeState::Up.into();
+        let text =
+            listed(&[v1::NodeInfo { node_id: "n1".into(), state, is_alive: true, ..Default::default() }]);
+        assert!(text.contains("unheard") && text.contains("has not heard from n1"), "{text}");
+    }
+
     /// A disk that other files had filled was listed as `up` and `2%`.
     #[test]
     fn a_full_disk_is_listed_as_full_whoever_filled_it() {
         let node = |free, disk: v1::DiskState| v1::NodeInfo {
             state: v1::NodeState::Up.into(),
+            last_heartbeat_unix_ms: 1,
             capacity: 1000,
             used: 20,
             free,

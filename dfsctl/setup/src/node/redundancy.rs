@@ -5,6 +5,7 @@ use std::time::Duration;
 use dfs_client::Client;
 use dfs_client::v1::{self, NodeState};
 
+use super::liveness::is_unheard;
 use crate::{CliError, Exit, Output};
 
 const POLL: Duration = Duration::from_secs(1);
@@ -63,7 +64,8 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
     ))
 }
 
-/// The copies of a node count until it is down. So disks that were taken out together would vouch for each other.
+/// The copies of a node count until it is down. So disks that were taken out together would vouch for each other, also
+/// before a new leader.
 fn is_settled(status: &v1::ClusterStatusResponse, name: &str) -> bool {
     let has_chunks = status.nodes.iter().any(|node| node.node_id == name && node.chunks > 0);
     let is_going_down = |node: &v1::NodeInfo| {
@@ -74,7 +76,7 @@ fn is_settled(status: &v1::ClusterStatusResponse, name: &str) -> bool {
             _ => false,
         }
     };
-    !has_chunks || !status.nodes.iter().any(is_going_down)
+    !has_chunks || !status.nodes.iter().any(|node| is_unheard(node) || is_going_down(node))
 }
 
 #[cfg(test)]
@@ -83,7 +85,7 @@ mod tests {
 
     #[test]
     fn a_node_that_is_going_down_vouches_for_nothing() {
-        let with = |state: NodeState, is_alive, waits_for: &str| {
+        let heard_at = |last_heartbeat_unix_ms, state: NodeState, is_alive, waits_for: &str| {
             let old = v1::NodeInfo {
                 node_id: "n1".into(),
                 state: NodeState::Down.into(),
@@ -93,11 +95,14 @@ mod tests {
             let other = v1::NodeInfo {
                 state: state.into(),
                 is_alive,
+                last_heartbeat_unix_ms,
                 waits_for: waits_for.into(),
                 ..Default::default()
             };
             is_settled(&v1::ClusterStatusResponse { nodes: vec![old, other], ..Default::default() }, "n1")
         };
+        assert!(!heard_at(0, NodeState::Up, true, "") && heard_at(0, NodeState::Down, false, ""));
+        let with = |state, is_alive, waits_for: &str| heard_at(1, state, is_alive, waits_for);
         assert!(with(NodeState::Up, true, "") && with(NodeState::Down, false, "its directory is empty"));
         assert!(!with(NodeState::Suspect, false, "") && !with(NodeState::Up, true, "its directory is empty"));
         assert!(with(NodeState::Draining, true, "") && with(NodeState::Draining, false, "it is empty"));
