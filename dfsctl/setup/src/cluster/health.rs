@@ -42,7 +42,7 @@ fn or_empty<T: Default>(response: dfs_client::Result<T>, read_error: &mut String
     })
 }
 
-/// The message, the remedy and the time of each finding.
+/// The message, the code, the remedy and the time of each finding.
 pub(super) fn text(findings: &[v1::HealthFinding]) -> String {
     let lines = findings.iter().map(|finding| {
         let since =
@@ -71,8 +71,10 @@ pub(super) fn ended_text(report: &v1::HealthReport) -> Option<String> {
     Some(std::iter::once(head).chain(lines).collect())
 }
 
+/// The code is what `dfsctl explain` takes.
 fn labelled(finding: &v1::HealthFinding) -> String {
-    format!("{}{}", if finding.warning { "warning: " } else { "" }, format::printable(&finding.message))
+    let severity = if finding.warning { "warning: " } else { "" };
+    format::printable(&format!("{severity}{} [{}]", finding.message, finding.code))
 }
 
 fn since(finding: &v1::HealthFinding) -> String {
@@ -135,20 +137,24 @@ mod tests {
     #[test]
     fn times_say_how_far_back_the_leader_knows() {
         let lasting = v1::HealthFinding {
+            code: "node_down".into(),
             message: "a".into(),
             remedy: "b".into(),
             since_unix_ms: 2000,
             may_be_older: true,
             ..Default::default()
         };
-        assert_eq!(text(std::slice::from_ref(&lasting)), "a\n  b\n  at least since 1970-01-01T00:00:02Z");
+        assert_eq!(
+            text(std::slice::from_ref(&lasting)),
+            "a [node_down]\n  b\n  at least since 1970-01-01T00:00:02Z"
+        );
         let ended = v1::HealthFinding { may_be_older: false, ended_unix_ms: 3000, occurrences: 2, ..lasting };
         let report =
             v1::HealthReport { ended: vec![ended], observed_since_unix_ms: 1000, ..Default::default() };
         assert_eq!(
             ended_text(&report).unwrap(),
             "1 finding ended since 1970-01-01T00:00:01Z (kept for a day, or until the leader changes)\n  \
-             ended 1970-01-01T00:00:03Z: a (since 1970-01-01T00:00:02Z, 2 times)"
+             ended 1970-01-01T00:00:03Z: a [node_down] (since 1970-01-01T00:00:02Z, 2 times)"
         );
         assert_eq!(ended_text(&v1::HealthReport::default()), None);
     }
@@ -157,12 +163,13 @@ mod tests {
     fn warnings_are_marked_and_cannot_steer_a_terminal() {
         let finding = |warning| v1::HealthFinding {
             warning,
+            code: "x".into(),
             message: "a\nb".into(),
             remedy: "c".into(),
             ..Default::default()
         };
         let findings = [finding(false), finding(true), finding(true)];
-        assert_eq!(text(&findings[..2]), "a\\nb\n  c\nwarning: a\\nb\n  c");
+        assert_eq!(text(&findings[..2]), "a\\nb [x]\n  c\nwarning: a\\nb [x]\n  c");
         assert_eq!(summary(&findings), "1 problem, 2 warnings");
     }
 }
