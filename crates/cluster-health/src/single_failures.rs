@@ -94,12 +94,24 @@ fn of_chunks(status: &v1::ClusterStatusResponse, facts: &HealthFacts, layout: &L
     let chunks =
         status.fault_tolerance.as_ref().filter(|_| status.nodes.len() > 1 && status.copies_rising_to == 0)?;
     if chunks.disks == 0 {
-        return Some(Finding::warning(
-            CODE,
-            "the loss of one disk makes files unreadable: some chunks have no spare copy on another disk",
-            "run chunk servers on separate disks, start those that are down, and give each bucket two or more copies: \
-             `dfsctl bucket set BUCKET --copies 3`",
-        ).with_reason("chunks_on_one_disk").about("chunks"));
+        let remedy = if layout.devices == 1 || chunks.nodes.is_some_and(|spare| spare > 0) {
+            "their copies share a device, so more copies are no remedy: give each chunk server a disk of its own".to_owned()
+        } else {
+            format!(
+                "start the chunk servers that are down. If `dfsctl bucket ls -l` shows a bucket with one copy: \
+                 `dfsctl bucket set BUCKET --copies {}`",
+                layout.devices.min(3)
+            )
+        };
+        return Some(
+            Finding::warning(
+                CODE,
+                "the loss of one disk makes files unreadable: some chunks have no spare copy on another disk",
+                remedy,
+            )
+            .with_reason("chunks_on_one_disk")
+            .about("chunks"),
+        );
     }
     (chunks.machines == 0 && layout.machines > 1 && spreading(status, facts, layout).is_none()).then(|| {
         Finding::warning(
@@ -223,6 +235,21 @@ mod tests {
         check(&machine("xyz", "xyz"), &[]);
         check(&machine("xxy", "xyz"), &["one disk stops"]);
         check(&machine("xxx", "xxx"), &["one disk makes files unreadable", "one disk stops"]);
+    }
+
+    /// `--copies 3` was advised for three copies in three folders of one disk.
+    #[test]
+    fn more_copies_are_advised_only_where_they_can_help() {
+        let remedy = |devices: &str, spare_nodes| {
+            let (mut status, facts) = machine("x", devices);
+            status.fault_tolerance =
+                Some(v1::FaultTolerance { nodes: Some(spare_nodes), ..Default::default() });
+            findings(&status, &facts).remove(0).remedy
+        };
+        for shared in [remedy("xxx", 2), remedy("xxx", 0), remedy("xxy", 1)] {
+            assert!(shared.contains("share a device") && !shared.contains("--copies"), "{shared}");
+        }
+        assert!(remedy("xy", 0).contains("--copies 2") && remedy("wxyz", 0).contains("--copies 3"));
     }
 
     /// The warning said only that the service stops.
