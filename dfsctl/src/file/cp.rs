@@ -12,6 +12,7 @@ use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::mv::target;
 use super::not_found::{explained, is_directory, nothing_under};
+use super::put::naming;
 use crate::moment::Moment;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
@@ -147,7 +148,9 @@ async fn copy_tree(
     let mut report = run_calls(files.versions, async |file: SourceVersion| {
         let (source, target) = (FileRef::from(&file.path).at_version(file.version), base.join(&file.name));
         let copied = client.copy(source, &target.path(), condition).await;
-        let info = copied.map_err(|error| Failure::new(file.path, error.into()))?;
+        let info = copied.map_err(|error| {
+            Failure::new(file.path, naming(format_args!("copying to {target}"), error.into()))
+        })?;
         progress.add_file();
         Ok(json!({ "path": target.to_string(), "version": info.version }))
     })
@@ -170,7 +173,9 @@ async fn copy(
         file = file.at_version(version);
     }
     let copied = client.copy(file, &to.file()?.to_string(), condition).await;
-    let info = explained(client, from, copied, "use -r to copy all of it").await?;
+    let info = explained(client, from, copied, "use -r to copy all of it")
+        .await
+        .map_err(|error| naming(format_args!("copying {from} to {to}"), error))?;
     let value = json!({ "path": to.to_string(), "version": info.version, "size": info.size });
     context.output.result(&value, || {
         format!(

@@ -4,10 +4,11 @@ mod tree;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
-use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source};
+use dfs_client::{Client, ErrorCode, Policy, Progress, PutOptions, PutResult, Source};
 use dfs_types::limits::MAX_INLINE_BYTES;
 use dfs_types::media_types;
 use serde_json::json;
@@ -194,7 +195,8 @@ async fn put_stdin(
     let source = Source::reader(tokio::io::stdin());
     let done = client.put(&target.to_string(), source, args.options(target, &progress)).await;
     drop(bar);
-    print(args, client, target, &done.map_err(|error| of_bucket(error, &target.bucket))?, &progress, context)
+    let done = done.map_err(|error| naming(target, of_bucket(error, &target.bucket)))?;
+    print(args, client, target, &done, &progress, context)
 }
 
 async fn put_file(
@@ -227,7 +229,7 @@ async fn put_file(
     drop(bar);
     let done = done.map_err(|error| {
         let later = error.is_retryable() && resumable();
-        let error = of_bucket(error, &target.bucket);
+        let error = naming(target, of_bucket(error, &target.bucket));
         if later {
             error.with_hint("run the same command again: the upload goes on where it stopped")
         } else {
@@ -235,6 +237,15 @@ async fn put_file(
         }
     })?;
     print(args, client, target, &done, &progress, context)
+}
+
+/// Says which write was refused. A refusal for a role, or for a user's quota, names no bucket, and its text is part of the
+/// replicated state.
+pub(super) fn naming(write: impl Display, error: CliError) -> CliError {
+    if ![ErrorCode::PermissionDenied, ErrorCode::QuotaExceeded].map(ErrorCode::as_str).contains(&error.code) {
+        return error;
+    }
+    CliError { message: format!("{}: {}", format::printable(&write.to_string()), error.message), ..error }
 }
 
 /// Finds out early whether the file can be read, so that the error names it.
@@ -249,4 +260,23 @@ fn readable(source: &Path) -> Result<(), CliError> {
         std::fs::File::open(source).map_err(reading)?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use dfs_client::DfsError;
+
+    use super::*;
+
+    /// All that a put said was "this needs the right Write".
+    #[test]
+    fn a_refused_write_names_its_bucket() {
+        let target = Address::parse("dfs://photos/a").unwrap();
+        let said = |code| naming(&target, DfsError::new(code, "no").into()).message;
+        assert_eq!(
+            [ErrorCode::PermissionDenied, ErrorCode::QuotaExceeded].map(said),
+            ["dfs://photos/a: no"; 2]
+        );
+        assert_eq!(said(ErrorCode::Unavailable), "no");
+    }
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use dfs_client::{Client, Progress, Source};
 use serde_json::json;
 
-use super::{PutArgs, described, notes_folder, readable, resume_file};
+use super::{PutArgs, described, naming, notes_folder, readable, resume_file};
 use crate::file::address::{Address, key_of, local_name};
 use crate::file::batch::{
     Failure, Joined, LARGE_BYTES, PrintReport as _, check_names, longest_call_ms, run_all, share_memory,
@@ -106,7 +106,8 @@ async fn put_one(
         options.resume_file = notes.and_then(|folder| resume_file(folder, &client, &job.source, &job.target));
     }
     let done = client.put(&job.target.to_string(), Source::file(&job.source), options).await;
-    let done = done.map_err(|error| Failure::new(job.source.display().to_string(), error.into()))?;
+    let done = done
+        .map_err(|error| Failure::new(job.source.display().to_string(), naming(&job.target, error.into())))?;
     progress.add_file();
     Ok(described(&job.target, &done))
 }
