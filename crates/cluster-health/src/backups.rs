@@ -16,14 +16,22 @@ const MAX_GRACE_MS: u64 = 12 * HOUR_MS;
 const FAILURE_BY_HAND_MS: u64 = 7 * 24 * HOUR_MS;
 
 /// None below feature level 10, where nothing is recorded.
-pub fn findings(status: &v1::ClusterStatusResponse, now_ms: u64) -> Vec<Finding> {
+pub fn findings(
+    status: &v1::ClusterStatusResponse,
+    restored_unix_ms: Option<u64>,
+    now_ms: u64,
+) -> Vec<Finding> {
     let Some(backups) = status.backups.as_ref().filter(|backups| backups.is_recorded) else {
         return Vec::new();
     };
     let mut found: Vec<Finding> =
         missing(&backups.records).filter(|_| !serves_one_disk(status)).into_iter().collect();
     for record in &backups.records {
-        let finding = ended(record).or_else(|| failed(record, now_ms)).or_else(|| old(record, now_ms));
+        let last = last_success(record, restored_unix_ms);
+        let finding = ended(record, &last)
+            .or_else(|| failed(record, &last, now_ms))
+            .or_else(|| old(record, &last, now_ms))
+            .map(|finding| after_recovery(finding, status));
         // Its target is not in every caller's status.
         let job = record.job();
         found.extend(finding.map(|finding| finding.about(format!("{} {}", job.kind(), job.name))));
@@ -69,12 +77,20 @@ fn same_device(status: &v1::ClusterStatusResponse) -> Option<Finding> {
     })
 }
 
-fn ended(record: &v1::BackupRecord) -> Option<Finding> {
+/// A run during a restore would back up a cluster that is not whole, and may prune the backup that it needs.
+fn after_recovery(finding: Finding, status: &v1::ClusterStatusResponse) -> Finding {
+    if !status.recovery.is_some_and(|open| open.from_backup) {
+        return finding;
+    }
+    let steps = [vec![Step::manual("first finish the restore")], finding.steps].concat();
+    Finding { remedy: Setup::default().word(&steps), steps, ..finding }
+}
+
+fn ended(record: &v1::BackupRecord, last_success: &str) -> Option<Finding> {
     record.job().ended.then(|| {
         let message = format!(
-            "{} has ended, because its machine has left the cluster; {}",
-            subject(record),
-            last_success(record)
+            "{} has ended, because its machine has left the cluster; {last_success}",
+            subject(record)
         );
         let name = &record.job().name;
         Finding::problem(
@@ -85,7 +101,7 @@ fn ended(record: &v1::BackupRecord) -> Option<Finding> {
     })
 }
 
-fn failed(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
+fn failed(record: &v1::BackupRecord, last_success: &str, now_ms: u64) -> Option<Finding> {
     let (job, is_scheduled) = (record.job(), record.is_scheduled());
     let is_recent = now_ms.saturating_sub(record.failure_unix_ms) < FAILURE_BY_HAND_MS;
     if !record.last_run_failed || !(is_scheduled || is_recent) {
@@ -108,9 +124,7 @@ fn failed(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
     let message =
         format!("{} failed at {}{}{cause}", subject(record), time(record.failure_unix_ms), on_machine(job));
     Some(match is_scheduled {
-        true => {
-            Finding::problem("backup_failed", format!("{message}; {}", last_success(record)), remedy(record))
-        }
+        true => Finding::problem("backup_failed", format!("{message}; {last_success}"), remedy(record)),
         false => Finding::warning(
             "backup_failed",
             message,
@@ -119,16 +133,15 @@ fn failed(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
     })
 }
 
-fn old(record: &v1::BackupRecord, now_ms: u64) -> Option<Finding> {
+fn old(record: &v1::BackupRecord, last_success: &str, now_ms: u64) -> Option<Finding> {
     let (job, from) = (record.job(), record.success_unix_ms.max(record.since_unix_ms));
     let allowed = job.period_ms.saturating_add(job.period_ms.min(MAX_GRACE_MS));
     (record.is_scheduled() && now_ms.saturating_sub(from) > allowed).then(|| {
         let message = format!(
-            "{} is due every {}{}, and {}",
+            "{} is due every {}{}, and {last_success}",
             subject(record),
             job.period(),
-            on_machine(job),
-            last_success(record)
+            on_machine(job)
         );
         Finding::problem("backup_old", message, remedy(record))
     })
@@ -144,10 +157,15 @@ fn subject(record: &v1::BackupRecord) -> String {
     }
 }
 
-fn last_success(record: &v1::BackupRecord) -> String {
-    match record.success_unix_ms {
-        0 => "it has not succeeded yet".to_owned(),
-        last => format!("it last succeeded at {}", time(last)),
+/// A success is recorded after the backup is taken, so a restored state lacks that of its own backup, and all later ones.
+fn last_success(record: &v1::BackupRecord, restored_unix_ms: Option<u64>) -> String {
+    let newest = record.success_unix_ms.max(record.since_unix_ms);
+    match (restored_unix_ms.filter(|restored| newest <= *restored), record.success_unix_ms) {
+        (Some(restored), _) => {
+            format!("it has not succeeded since the cluster was restored at {}", time(restored))
+        }
+        (None, 0) => "it has not succeeded yet".to_owned(),
+        (None, last) => format!("it last succeeded at {}", time(last)),
     }
 }
 
@@ -212,7 +230,7 @@ mod tests {
 
     fn codes(backups: &v1::BackupStatus, hour: u64) -> Vec<(&'static str, Severity)> {
         let status = v1::ClusterStatusResponse { backups: Some(backups.clone()), ..Default::default() };
-        findings(&status, hour * HOUR_MS)
+        findings(&status, None, hour * HOUR_MS)
             .into_iter()
             .map(|finding| (finding.code, finding.severity))
             .collect()
@@ -248,6 +266,24 @@ mod tests {
         }
     }
 
+    /// A cluster said of the backup from which it was restored that it had not succeeded yet.
+    #[test]
+    fn a_restored_cluster_speaks_only_of_the_runs_since() {
+        let mut status = v1::ClusterStatusResponse { backups: Some(daily()), ..Default::default() };
+        let found =
+            |status: &v1::ClusterStatusResponse| findings(status, Some(HOUR_MS), 99 * HOUR_MS).remove(0);
+        let restored = found(&status);
+        assert!(
+            restored.message.ends_with("since the cluster was restored at 1970-01-01T01:00:00Z"),
+            "{restored:?}"
+        );
+        status.recovery = Some(v1::OpenRecovery { from_backup: true, ..Default::default() });
+        assert_eq!(found(&status).steps[0], Step::manual("first finish the restore"));
+        assert_eq!(found(&status).steps[1..], restored.steps[..]);
+        status.backups.as_mut().unwrap().records[0].success_unix_ms = 2 * HOUR_MS;
+        assert!(found(&status).message.contains("it last succeeded at"));
+    }
+
     #[test]
     fn without_a_schedule_there_are_only_warnings() {
         assert_eq!(codes(&v1::BackupStatus::default(), 0), []);
@@ -266,7 +302,7 @@ mod tests {
             backups: Some(backups.clone()),
             ..crate::machines::tests::joined(&["a", "b", "c"])
         };
-        assert_eq!(findings(&grown, HOUR_MS), []);
+        assert_eq!(findings(&grown, None, HOUR_MS), []);
         backups.records.extend(daily().records);
         assert_eq!(codes(&backups, 1), []);
     }

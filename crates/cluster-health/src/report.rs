@@ -18,6 +18,8 @@ pub struct HealthFacts {
     /// By name, of the members that have named one.
     pub member_devices: BTreeMap<String, String>,
     pub repair: RepairActivity,
+    /// When the metadata was restored from a backup, if that was its last recovery.
+    pub restored_unix_ms: Option<u64>,
     /// Servers that wait for their first registration. The status does not list them.
     pub unregistered_nodes: Vec<v1::NodeInfo>,
     /// Name and `min_ack` of the buckets that need more than the [`crate::writable_nodes`].
@@ -70,7 +72,7 @@ pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, 
     found.extend(restricted.into_iter().map(|finding| Finding { is_restricted: true, ..finding }));
     found.extend(cluster::of_rotation(&facts.rotation_trouble));
     found.extend(single_failures::findings(status, facts));
-    found.extend(backups::findings(status, now_ms));
+    found.extend(backups::findings(status, facts.restored_unix_ms, now_ms));
     found.extend(maintenance::findings(status, now_ms));
     found.extend(versions::findings(status));
     maintenance::excuse(status, &mut found);

@@ -90,6 +90,8 @@ impl Session {
     }
 
     async fn read_facts(&self, facts: &mut HealthFacts) -> Result<(), DfsError> {
+        let recovery = query::last_recovery(&self.local()?)?;
+        facts.restored_unix_ms = recovery.filter(|last| last.from_backup).map(|last| last.unix_ms);
         if query::master_key(&self.local()?)?.is_some_and(|row| row.done_position == 0) {
             facts.rotation_trouble.clone_from(&self.operations.rotation_trouble());
         }
