@@ -7,6 +7,7 @@ mod files;
 pub mod gateways;
 pub mod login;
 mod members;
+mod stripes;
 mod uploads;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -26,6 +27,8 @@ use super::{Locked, Shared, World};
 pub struct State {
     position: u64,
     uploads: BTreeMap<Vec<u8>, Upload>,
+    /// The erasure-coded chunks.
+    stripes: BTreeMap<ChunkId, StripeShape>,
     pub files: BTreeMap<String, Version>,
     /// Deleted files that are still kept, each with the version of its delete marker.
     pub kept: BTreeMap<String, Version>,

@@ -4,6 +4,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::time::Duration;
 
 use dfs_client::{Client, Config, PutOptions};
+use dfs_types::ErasureCode;
 use fake_cluster::{CLUSTER, Cluster, Mode};
 use tempfile::TempDir;
 use transport::Role;
@@ -70,6 +71,27 @@ async fn a_local_node_of_the_stripe_encodes_and_the_shards_keep_their_nodes() {
             assert_eq!(!node.stripes.is_empty(), name == encoder, "{name}, with a socket for {local}");
             assert!(node.stripes.iter().all(|targets| *targets == ["n1", "n2", "n3"]));
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_local_parity_shard_replaces_a_remote_data_shard_while_it_is_good() {
+    let (cluster, client, _dir) = start(3, "n3").await;
+    let chunk = cluster.world.lock().metadata.chunk_of(PATH, 0);
+    let parity = cluster.world.lock().convert(chunk, ErasureCode::new(2, 1).unwrap())[2];
+    assert_eq!(asked(&cluster, &client).await, [true, false, true]);
+
+    cluster.set_mode("n3", Mode::Busy);
+    assert_eq!(asked(&cluster, &client).await, [true, true, false], "unhealthy");
+    cluster.set_mode("n3", Mode::Corrupts);
+    assert_eq!(asked(&cluster, &client).await, [true, true, true], "damaged");
+    cluster.set_mode("n3", Mode::Good);
+    cluster.world.lock().nodes.get_mut("n3").unwrap().chunks.clear();
+    assert_eq!(asked(&cluster, &client).await, [true, true, true], "missing");
+
+    cluster.world.until(|world| world.metadata.reports.len() >= 2).await;
+    for report in &cluster.world.lock().metadata.reports {
+        assert_eq!((report.node_id.as_str(), &report.chunk_id[..]), ("n3", &parity.0[..]));
     }
 }
 

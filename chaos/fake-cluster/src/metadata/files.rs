@@ -261,7 +261,7 @@ impl Shared {
                         .take_while(|(_, node)| node.mode != crate::Mode::Busy)
                         .count() as u32,
                     nodes: nodes.map(|(name, node)| planned(name, &node.address)).collect(),
-                    ..Default::default()
+                    stripe: world.read_stripe(id),
                 });
             }
             offset += chunk.size;
