@@ -9,17 +9,18 @@ from metrics_server import ADDRESS, GROUP, VERSION
 from release import is_ready
 from sandbox import until
 
-# 100 millicores for each gateway, with the requests of values-small.yaml: between what the two loads need.
+# 60 millicores for each gateway, with the requests of values-small.yaml: well above what the light load needs of a quick
+# build, and well below what the heavy one needs of a release build.
 AUTOSCALING = {
     "minReplicas": 1,
     "maxReplicas": 3,
-    "cpuPercent": 200,
+    "cpuPercent": 120,
     "behavior": {
         "scaleDown": {"stabilizationWindowSeconds": 30, "policies": [{"type": "Pods", "value": 1, "periodSeconds": 15}]}
     },
 }
-LIGHT = {"connections": 8, "size": 500, "pause": 0.5}
-HEAVY = {"connections": 6, "size": 4_000_000, "pause": 0.2}
+LIGHT = {"connections": 8, "size": 500, "pause": 1}
+HEAVY = {"connections": 6, "size": 4_000_000, "pause": 0.1}
 
 
 @contextlib.contextmanager
