@@ -351,6 +351,7 @@ pub const SCENARIOS: &[Scenario] = &[
     printed::PRINTED_COMMANDS,
     serve::SUPERVISION,
     serve::DISKS,
+    serve::RESTORE,
     serve::IP_FAMILIES,
     serve::CSI_PROVISIONER,
     tutorial::TUTORIAL,

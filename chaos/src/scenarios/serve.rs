@@ -33,6 +33,14 @@ pub const DISKS: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const RESTORE: Scenario = Scenario {
+    name: "serve-restore",
+    about: "After the loss of every disk, serve restores its content backup onto new folders, also when it is killed meanwhile, and \
+            clients keep their key pair.",
+    run: |_| run_script("restore.py"),
+    ..Scenario::DEFAULT
+};
+
 pub const IP_FAMILIES: Scenario = Scenario {
     name: "ip-families",
     about: "Servers that listen on [::] work over IPv4 and IPv6, also where IPv6 is off or not in the kernel.",

@@ -25,9 +25,10 @@ use crate::{CliError, Context, format};
 pub(crate) use record::this_machine;
 pub(crate) use schedule::{DEFAULT_FOLDER, ScheduleCommand, follow_layout, run as run_schedule, set_up};
 
-/// Exactly what `dfsctl cluster init --restore` needs.
-const KEEP: &str = "To restore it with `dfsctl cluster init --restore BACKUP --kit DIR`, you also need the recovery kit: master.key, \
-                    ca.pem and ca.key.\nKeep it in another place, and for a backup at an S3 server also that server's address and key.";
+/// Exactly what a restore needs.
+const KEEP: &str = "To restore it with `--restore BACKUP --kit DIR` of `dfsctl cluster init` or `dfsctl serve`, you also need the \
+                    recovery kit: master.key, ca.pem and ca.key.\nKeep it in another place, and for a backup at an S3 server \
+                    also that server's address and key.";
 const DRILL: &str = "drill";
 
 const EXAMPLES: &str = "\

@@ -1,7 +1,7 @@
 //! What `dfsctl cluster backup` and `restore` print about the snapshots and the chunks of a content backup.
 
 use dfs_client::Client;
-use dfs_transfer::backup::{self, Losses, Repository};
+use dfs_transfer::backup::{self, Losses, Repository, RestoreReport};
 use serde_json::{Value, json};
 
 use super::topology;
@@ -45,11 +45,20 @@ pub(super) async fn list_snapshots(
 pub(super) async fn restore_chunks(
     repository: &Repository,
     client: &Client,
+    value: Value,
+    text: &str,
+    output: Output,
+) -> Result<(), CliError> {
+    report_chunks(&backup::restore_chunks(repository, client, &output).await?, value, text, output)
+}
+
+/// Fails after the result if chunks are missing.
+pub(crate) fn report_chunks(
+    done: &RestoreReport,
     mut value: Value,
     text: &str,
     output: Output,
 ) -> Result<(), CliError> {
-    let done = backup::restore_chunks(repository, client, &output).await?;
     add_fields(&mut value, json!(done));
     let (missing, unreadable) = (done.losses.missing_chunks, done.unreadable_chunks);
     output.result(&value, || {

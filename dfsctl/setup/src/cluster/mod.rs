@@ -5,7 +5,7 @@ pub mod backup;
 mod balance;
 mod certificates;
 mod check;
-mod content_report;
+pub(crate) mod content_report;
 mod dropped_writes;
 mod end_recovery;
 mod fsck;
@@ -16,7 +16,7 @@ pub mod restore;
 pub(crate) mod restore_steps;
 mod status;
 pub mod token;
-mod topology;
+pub(crate) mod topology;
 mod workers;
 
 use clap::Subcommand;

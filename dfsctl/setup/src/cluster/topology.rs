@@ -20,6 +20,13 @@ fn machine(server: &ServerRecord) -> String {
     machine_of(&server.name).map_or_else(|| host(server), str::to_owned)
 }
 
+/// The name of the machine that has all members and nodes.
+pub(crate) fn only_machine(backup: &Backup) -> Option<&str> {
+    let machine = machine_of(&backup.member)?;
+    let mut servers = backup.topology.iter().filter(|server| server.role != ServerRole::Gateway.word());
+    servers.all(|server| machine_of(&server.name) == Some(machine)).then_some(machine)
+}
+
 pub(super) fn to_json(backup: Option<&Backup>) -> Value {
     let server = |server: &ServerRecord| {
         let mut value = json!(server);
@@ -58,10 +65,15 @@ pub(super) fn to_text(backup: &Backup, source: &str) -> String {
         false => table::table(header, &["ROLE", "DISK"], servers.iter().map(row)),
     };
     let line = format!("dfsctl cluster init {} --restore {source} --kit recovery-kit", init_machines(backup));
-    format!(
+    let mut text = format!(
         "{head}\n\n{body}\n\nTo bring it back, as root on the first machine, with a --disk for each of its mount points:\n\n  {}",
         format::printable(&line)
-    )
+    );
+    if only_machine(backup).is_some() {
+        text +=
+            "\n\nFor `dfsctl serve`, give that command empty folders and the same flags from --restore on.";
+    }
+    text
 }
 
 /// Those with a metadata server first, because `cluster init` gives the first ones all roles. Then the disks of the first.

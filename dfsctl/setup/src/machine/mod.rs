@@ -32,6 +32,7 @@ pub mod removal_plan;
 pub mod remove;
 pub mod renew;
 pub mod restart;
+pub(crate) mod restore;
 
 mod admin;
 pub(crate) mod adoption;
@@ -44,7 +45,6 @@ mod member_label;
 mod network;
 mod plan;
 mod removal_risks;
-mod restore;
 mod select;
 mod self_join;
 mod staging;

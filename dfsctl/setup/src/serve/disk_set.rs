@@ -15,6 +15,13 @@ impl Instance {
     pub fn recognize(&self, path: &Path, contents: &Contents) -> Result<Option<u32>, CliError> {
         let number = match contents {
             Contents::Labelled(label) if label.manifest.cluster_id == self.manifest.cluster_id => {
+                if label.manifest.restore_id != self.manifest.restore_id {
+                    let message =
+                        format!("{} and another folder are from before and after a restore", path.display());
+                    return Err(conflict(message).with_hint(
+                        "nothing was changed. Name only the restored folders, or only the former ones, which may have newer files",
+                    ));
+                }
                 Some(label.disk)
             }
             Contents::Labelled(label) => {

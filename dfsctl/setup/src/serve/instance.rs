@@ -13,18 +13,20 @@ use super::endpoint::Endpoint;
 use super::kit::{self, Kit};
 use super::manifest::{Manifest, Phase};
 use super::processes::Process;
+use super::restore;
 use crate::dev::conflict;
+use crate::machine::restore::source::Source;
 use crate::{CliError, Output};
 
 /// Without --host. The host name would not do: that of a container changes.
 const DEFAULT_MACHINE: &str = "main";
 
-pub(super) struct Options {
+pub(super) struct Options<'a> {
     pub paths: Vec<PathBuf>,
     /// What --host says.
     pub offer: Option<v1::JoinOffer>,
     pub kit: Option<PathBuf>,
-    pub restore: Option<PathBuf>,
+    pub restore: Option<Source<'a>>,
     pub endpoint: Endpoint,
 }
 
@@ -53,7 +55,7 @@ pub(super) struct Instance {
 }
 
 impl Instance {
-    pub async fn open(options: &Options, output: Output) -> Result<Self, CliError> {
+    pub async fn open(options: &Options<'_>, output: Output) -> Result<Self, CliError> {
         let mut found = Vec::new();
         for path in &options.paths {
             let is_labelled = matches!(disk::inspect(path)?, Contents::Labelled(_));
@@ -84,9 +86,13 @@ impl Instance {
             _ => None,
         });
         let dirs = kit_dirs(&manifest, numbered);
-        let (kit, is_new) = match Kit::read(&dirs, &manifest.cluster_id) {
-            Err(_) if is_unused => (draw_cluster(&mut manifest, options)?, true),
-            read => (read?, false),
+        let (kit, is_new) = match (Kit::read(&dirs, &manifest.cluster_id), &options.restore) {
+            (_, Some(source)) if is_unused => (restore::adopt_cluster(&mut manifest, source).await?, true),
+            (_, Some(source)) if source.backup.cluster_id != manifest.cluster_id => {
+                return Err(restore::of_another_cluster(source));
+            }
+            (Err(_), None) if is_unused => (draw_cluster(&mut manifest, options)?, true),
+            (read, _) => (read?, false),
         };
         let mut instance = Self {
             manifest,
@@ -118,16 +124,16 @@ impl Instance {
             }
         }
         instance.prepare(&others, options).await?;
-        if let Some(dir) = instance.manifest.kit.as_ref().filter(|_| is_new) {
+        if let Some(dir) = instance.manifest.kit.as_ref().filter(|_| is_new && options.restore.is_none()) {
             instance.kit.write(dir)?;
         }
         Ok(instance)
     }
 
     /// `others`: the folders that are no known disks.
-    async fn prepare(&mut self, others: &[&PathBuf], options: &Options) -> Result<(), CliError> {
+    async fn prepare(&mut self, others: &[&PathBuf], options: &Options<'_>) -> Result<(), CliError> {
         match &options.restore {
-            Some(backup) => self.begin_restore(backup)?,
+            Some(source) => self.begin_restore(source)?,
             None => self.must_have_metadata()?,
         }
         self.choose_host(options.offer.as_ref().map(|offer| offer.host.as_str())).await?;
@@ -140,7 +146,7 @@ impl Instance {
         }
         self.report_missing_disks();
         match &options.restore {
-            Some(backup) => self.place_restored_member(backup),
+            Some(source) => self.place_restored_member(source.path),
             None => self.place_members(),
         }
         self.assign_ports()?;
@@ -213,12 +219,7 @@ pub(super) fn kit_dirs<'d>(
     }
 }
 
-fn draw_cluster(manifest: &mut Manifest, options: &Options) -> Result<Kit, CliError> {
-    if options.restore.is_some() {
-        return Err(conflict("none of these folders is a disk of `dfsctl serve`").with_hint(
-            "name those that are left. Without any, `dfsctl cluster init --restore` restores a content backup",
-        ));
-    }
+fn draw_cluster(manifest: &mut Manifest, options: &Options<'_>) -> Result<Kit, CliError> {
     if kit::key_command().is_some() {
         let message = format!(
             "no folder has a cluster's data, and a new one takes no key from {}",
@@ -233,7 +234,8 @@ fn draw_cluster(manifest: &mut Manifest, options: &Options) -> Result<Kit, CliEr
         if [kit::MASTER_KEY, "ca.key", "ca.pem", "authority"].iter().any(|name| dir.join(name).exists()) {
             let message = format!("{} has the keys of a cluster, and no folder has its data", dir.display());
             return Err(conflict(message).with_hint(
-                "nothing was changed. Mount its disks; for a new server, name an empty folder with --kit",
+                "nothing was changed. Mount its disks, or add `--restore BACKUP` if they are lost. For a new server, name an \
+                 empty folder with --kit",
             ));
         }
         crate::machine::disks::must_be_mounted(dir)?;

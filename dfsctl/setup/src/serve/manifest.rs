@@ -23,6 +23,9 @@ pub(super) struct Manifest {
     /// Grows with each change. A disk that was away has a lower one.
     pub generation: u64,
     pub cluster_id: String,
+    /// Drawn by a restore onto folders that are all new. It tells their disks from the lost ones, which have the same numbers.
+    #[serde(default)]
+    pub restore_id: String,
     pub phase: Phase,
     pub machine: String,
     /// What members and chunk servers advertise.
@@ -41,7 +44,7 @@ pub(super) struct Manifest {
     pub s3_env: String,
 }
 
-/// Only in the first and the last may a blank member found a cluster. No chunk server runs then.
+/// Only while founding or restoring may a blank member found a cluster. No chunk server runs then.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Default)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Phase {
@@ -51,6 +54,13 @@ pub(super) enum Phase {
     /// No backup has the key of the empty cluster, so its refusal shows that the restore is done.
     Restoring {
         founding_key: String,
+        position: u64,
+        /// No disk has survived.
+        #[serde(default)]
+        needs_refill: bool,
+    },
+    /// The metadata of the backup at this position is restored, and its chunks are not.
+    Refilling {
         position: u64,
     },
 }

@@ -28,6 +28,7 @@ mod manifest;
 mod membership;
 mod network;
 mod processes;
+mod refill;
 mod restore;
 mod root_key;
 mod start;
@@ -39,6 +40,7 @@ use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cluster::token::OfferArgs;
+use crate::machine::restore::source::{Source, SourceOptions};
 use crate::{CliError, Context};
 use endpoint::EndpointArgs;
 use first_buckets::FirstBuckets;
@@ -54,7 +56,8 @@ Examples:
   dfsctl serve data
   dfsctl serve /mnt/a /mnt/b /mnt/c --host nas.example --kit /etc/dfs-kit
   dfsctl serve --check
-  dfsctl serve /mnt/a /mnt/b --restore /mnt/b/metadata/backup";
+  dfsctl serve /mnt/a /mnt/b --restore /mnt/b/metadata/backup
+  dfsctl serve /mnt/new --restore s3://backups/dfs --s3-credentials offsite.env --kit /etc/dfs-kit";
 
 /// Run a storage server on this machine, with S3 and the web console
 ///
@@ -77,9 +80,12 @@ pub struct ServeArgs {
     /// Start nothing: exit with 0 if the running server is ready, else with 1
     #[arg(long, conflicts_with = "restore")]
     check: bool,
-    /// Restore the metadata from the backup in this folder after its disk was lost, and exit
-    #[arg(long, value_name = "BACKUP")]
+    /// Restore from this backup, and exit: a folder, or s3://BUCKET[/PREFIX] of a content backup. If every disk is lost, name
+    /// empty folders, and a copy of the recovery kit with --kit
+    #[arg(long, value_name = "BACKUP", help_heading = "Restore")]
     restore: Option<PathBuf>,
+    #[command(flatten)]
+    source: SourceOptions,
 }
 
 /// Runs the command. It watches for signals itself.
@@ -87,6 +93,10 @@ pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
     if args.check {
         return health::check(&args.dirs, context).await;
     }
+    let source = match &args.restore {
+        Some(backup) => Some(Source::open(backup, &args.source, context).await?),
+        None => None,
+    };
     let watch = |kind| signal(kind).map_err(|error| CliError::io("watching for signals", error));
     let (mut interrupt, mut terminate) = (watch(SignalKind::interrupt())?, watch(SignalKind::terminate())?);
     let hangup = watch(SignalKind::hangup())?;
@@ -98,22 +108,22 @@ pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         endpoint: args.endpoint.resolve(offer.as_ref().map(|offer| offer.host.as_str()))?,
         paths: disk::distinct_paths(&args.dirs)?,
         kit: args.kit.or_else(|| variable("DFS_SERVE_KIT").map(PathBuf::from)),
-        restore: args.restore,
+        restore: source,
         offer,
     };
     let (pair, buckets) = (RootKey::from_variables(context.output)?, FirstBuckets::from_variables()?);
     let mut instance = Instance::open(&options, context.output).await?;
 
     let work = Box::pin(async {
-        if let Some(backup) = &options.restore {
-            return instance.restore(backup, context).await;
+        if let Some(source) = &options.restore {
+            return instance.restore(source, context).await;
         }
         instance.start(pair, buckets, context).await?;
         instance.keep_up(hangup).await
     });
     let outcome = tokio::select! {
         outcome = work => outcome,
-        () = stop_signal() => match options.restore {
+        () = stop_signal() => match &options.restore {
             Some(_) => Err(CliError::interrupted("interrupted; the same command goes on with the restore")),
             None => Ok(()),
         },

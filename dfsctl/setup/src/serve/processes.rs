@@ -142,7 +142,7 @@ impl Instance {
                 let key = match self.manifest.phase {
                     Phase::Founding => Some("admin.key"),
                     Phase::Restoring { .. } => Some("servers/founding.key"),
-                    Phase::Running => None,
+                    Phase::Running | Phase::Refilling { .. } => None,
                 };
                 // One member founds the cluster, which needs no election. The others are added like later ones.
                 if let Some(key) = key.filter(|_| *name == format!("{}-meta", self.manifest.machine)) {

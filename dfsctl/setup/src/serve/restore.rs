@@ -1,19 +1,25 @@
-//! `serve --restore`: the way back when the disks of all members are lost, and another disk is left.
+//! `serve --restore`: the way back when the disks of all members are lost. If no other disk is left, [`super::refill`] follows.
 //!
 //! A start never does this by itself, because the disk may only be unmounted, and has newer metadata than any backup.
 
 use std::path::Path;
 
-use dfs_transfer::backup::{BackupFolder, StateSource};
+use dfs_transfer::backup::BackupFolder;
+use dfs_types::ids::hex;
+use dfs_types::{Entropy as _, OsEntropy};
 use serde_json::json;
 
 use super::disk::Disk;
 use super::instance::Instance;
-use super::manifest::{MemberState, Phase};
-use crate::cluster::restore::fill_founder;
+use super::kit::{Kit, key_command};
+use super::manifest::{Manifest, MemberState, Phase};
+use crate::cluster::content_report::report_chunks;
+use crate::cluster::topology::only_machine;
 use crate::dev::conflict;
 use crate::interrupted::quoted;
 use crate::machine::disk_layout::{backup_dir, member_dir};
+use crate::machine::restore::source::Source;
+use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, format, pki};
 
 impl Instance {
@@ -24,7 +30,7 @@ impl Instance {
 
     pub fn must_have_metadata(&self) -> Result<(), CliError> {
         match self.manifest.phase {
-            Phase::Restoring { .. } => {
+            Phase::Restoring { .. } | Phase::Refilling { .. } => {
                 Err(conflict("a restore was interrupted").with_hint("give the command with --restore again"))
             }
             Phase::Running
@@ -58,13 +64,20 @@ impl Instance {
         ))
     }
 
-    pub fn begin_restore(&mut self, dir: &Path) -> Result<(), CliError> {
-        let (_, backup) = BackupFolder::whole(dir)?;
-        if backup.cluster_id != format::id(self.kit.cluster.as_bytes()) {
-            return Err(conflict(format!("{} is a backup of another cluster", dir.display())));
-        }
-        if matches!(self.manifest.phase, Phase::Restoring { .. }) {
-            return Ok(());
+    pub fn begin_restore(&mut self, source: &Source<'_>) -> Result<(), CliError> {
+        let position = source.backup.position;
+        match self.manifest.phase {
+            Phase::Restoring { .. } => return Ok(()),
+            Phase::Refilling { position: restored } if restored != position => {
+                return Err(has_another_backup());
+            }
+            Phase::Refilling { .. } if self.disks.values().any(Disk::has_member_data) => return Ok(()),
+            Phase::Refilling { .. } => {
+                return Err(conflict("the folder with the restored metadata is missing").with_hint(
+                    "name all folders of the interrupted restore, or begin again with empty ones",
+                ));
+            }
+            Phase::Founding | Phase::Running => {}
         }
         if let Some(address) = self.manifest.remote_members().next() {
             return Err(conflict(format!(
@@ -79,7 +92,7 @@ impl Instance {
                 .with_hint("start without --restore. If it is damaged, rename that folder first"));
         }
         let founding_key = pki::draw_admin_key().trim().to_owned();
-        self.manifest.phase = Phase::Restoring { founding_key, position: backup.position };
+        self.manifest.phase = Phase::Restoring { founding_key, position, needs_refill: false };
         self.manifest.members.clear();
         Ok(())
     }
@@ -95,38 +108,136 @@ impl Instance {
         let former: Vec<_> =
             self.manifest.disks.values_mut().filter_map(|record| record.member.take()).collect();
         self.manifest.add_member(number);
-        if let (Some(member), Some(old)) =
-            (&mut self.manifest.disks.entry(number).or_default().member, former.first())
-        {
-            (member.port, member.state) = (old.port, MemberState::Voter);
+        if let Some(member) = &mut self.manifest.disks.entry(number).or_default().member {
+            (member.port, member.state) = (former.first().map_or(0, |old| old.port), MemberState::Voter);
         }
     }
 
-    pub async fn restore(&mut self, dir: &Path, context: &Context) -> Result<(), CliError> {
-        let Phase::Restoring { founding_key, position } = self.manifest.phase.clone() else { return Ok(()) };
-        let (folder, backup) = BackupFolder::whole(dir)?;
-        let (taken, files) = (format::printable(&backup.taken), backup.user_files);
+    pub async fn restore(&mut self, source: &Source<'_>, context: &Context) -> Result<(), CliError> {
+        self.restore_metadata(source, context).await?;
+        let is_all_new = matches!(self.manifest.phase, Phase::Refilling { .. });
+        let chunks = if is_all_new { self.refill(source).await? } else { None };
+        self.manifest.phase = Phase::Running;
+        self.save()?;
+
+        let (taken, files) = (format::printable(&source.backup.taken), source.backup.user_files);
+        let mut text =
+            format!("The metadata is as it was at {taken}, with {files} files. So are users and keys.");
+        if is_all_new {
+            text += &self.about_new_folders(source);
+        }
+        let lacks_chunks = chunks.as_ref().is_none_or(|done| done.unreadable_chunks > 0);
+        text += &self.next_steps((source.has_content() && lacks_chunks).then(|| source.chunks_command()))?;
+        let value = json!({ "taken": taken, "files": files });
+        match &chunks {
+            Some(done) => report_chunks(done, value, &format!("\n{text}"), context.output),
+            None => context.output.result(&value, || text),
+        }
+    }
+
+    async fn restore_metadata(&mut self, source: &Source<'_>, context: &Context) -> Result<(), CliError> {
+        let Phase::Restoring { founding_key, position: sent, needs_refill } = self.manifest.phase.clone()
+        else {
+            return Ok(());
+        };
+        let position = source.backup.position;
         self.await_leader().await?;
         let client = self.connect(&founding_key).await?;
         match client.status().await.map_err(CliError::from) {
             Ok(status) => {
-                self.manifest.phase = Phase::Restoring { founding_key, position: backup.position };
+                self.manifest.phase = Phase::Restoring { founding_key, position, needs_refill };
                 self.save()?;
-                fill_founder(&client, &status.leader, &StateSource::Folder(folder, backup), context).await?;
+                source.restore_into(&client, &status.leader, context).await?;
+                self.await_restored(&client).await?;
             }
             Err(error) if error.exit != Exit::Denied => return Err(error),
-            Err(_) if position == backup.position => {}
-            Err(_) => {
-                return Err(conflict("an earlier run has restored another backup").with_hint("name that one"));
-            }
+            Err(_) if sent == position => {}
+            Err(_) => return Err(has_another_backup()),
         }
-        self.manifest.phase = Phase::Running;
-        self.save()?;
-        context.output.result(&json!({ "taken": taken, "files": files }), || {
-            format!(
-                "The metadata is as it was at {taken}, with {files} files. So are users and keys.\nStart the server without \
-                 --restore. Unless the lost disk may turn up, then run:\n\n  dfsctl cluster end-recovery"
-            )
-        })
+        if needs_refill {
+            self.manifest.phase = Phase::Refilling { position };
+            self.save()?;
+        }
+        Ok(())
     }
+
+    fn about_new_folders(&self, source: &Source<'_>) -> String {
+        if !source.has_content() {
+            self.output.warning(
+                "this backup has only the metadata, so most files have no content: `dfsctl cluster fsck` names them. \
+                 `dfsctl cluster restore s3://BUCKET --chunks-only` takes it from a content backup",
+            );
+        }
+        let mut text = "\nClients keep their keys and ca.pem. To have the key pair in s3.env again, set DFS_ROOT_USER and \
+                        DFS_ROOT_PASSWORD."
+            .to_owned();
+        if self.missing_disks().next().is_some() {
+            text += "\nThere are fewer disks than before. For a bucket with more copies than disks, run `dfsctl bucket set BUCKET \
+                     --copies N`, or name more folders.";
+        }
+        if let Some(kit) = &self.manifest.kit {
+            text += &format!(
+                "\nEvery start needs the recovery kit in {}: keep another copy off this machine.",
+                kit.display()
+            );
+        }
+        text
+    }
+
+    /// `chunks`: the arguments of dfsctl for those that are still to be restored.
+    fn next_steps(&self, chunks: Option<String>) -> Result<String, CliError> {
+        let folders: Vec<_> = self.paths.iter().map(|path| quoted(&path.to_string_lossy())).collect();
+        let config = quoted(&self.home()?.file("dfsctl.toml").to_string_lossy());
+        let mut text = format!(
+            "\n\nStart the server, with your usual options:\n\n  dfsctl serve {}\n\nWhile it runs, and unless a lost disk or a newer \
+             backup may turn up:\n",
+            folders.join(" ")
+        );
+        let lost = self.missing_disks().filter(|(_, record)| !record.path.is_absolute());
+        let lost: Vec<_> = lost.map(|(number, _)| self.manifest.node_name(number)).collect();
+        let removal = (!lost.is_empty()).then(|| format!("machine remove {}", lost.join(" ")));
+        for command in chunks.into_iter().chain(["cluster end-recovery".to_owned()]).chain(removal) {
+            text += &format!("\n  dfsctl --config {config} {command}");
+        }
+        Ok(text)
+    }
+}
+
+/// Makes `manifest` that of the backup's server, without a disk. It writes nothing.
+pub(super) async fn adopt_cluster(manifest: &mut Manifest, source: &Source<'_>) -> Result<Kit, CliError> {
+    let Some(dir) = manifest.kit.clone() else {
+        return Err(conflict("none of these folders is a disk of `dfsctl serve`").with_hint(
+            "name those that are left. If all are lost, name a copy of the recovery kit with --kit, where it then stays",
+        ));
+    };
+    let (backup, keys) = (&source.backup, RecoveryKit::open_with(&dir, key_command().as_deref())?);
+    source.must_open_with(&keys).await?;
+    let Some(machine) = only_machine(backup) else {
+        return Err(conflict("nothing was restored, because this is not the backup of one machine")
+            .with_hint("`dfsctl cluster restore BACKUP --list` shows its machines, and the command that restores them"));
+    };
+    source.must_have_no_survivor(&keys).await?;
+    let kit = Kit::read(std::slice::from_ref(&dir), &backup.cluster_id)?;
+    let founding_key = pki::draw_admin_key().trim().to_owned();
+    *manifest = Manifest {
+        generation: manifest.generation,
+        cluster_id: backup.cluster_id.clone(),
+        restore_id: hex(&OsEntropy.array::<8>()),
+        // The restored cluster refuses it, and the kit then gives another.
+        admin_key: founding_key.clone(),
+        phase: Phase::Restoring { founding_key, position: backup.position, needs_refill: true },
+        machine: machine.to_owned(),
+        kit: Some(dir),
+        ..Manifest::default()
+    };
+    Ok(kit)
+}
+
+pub(super) fn of_another_cluster(source: &Source<'_>) -> CliError {
+    conflict(format!("{} is a backup of another cluster than these folders have", source.path.display()))
+        .with_hint("nothing was changed. Name the backup of this one, or empty folders")
+}
+
+fn has_another_backup() -> CliError {
+    conflict("an earlier run has restored another backup").with_hint("name that one")
 }

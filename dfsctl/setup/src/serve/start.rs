@@ -21,7 +21,7 @@ use super::root_key::{self, RootKey};
 use crate::{CliError, Context, Exit, text_file};
 
 /// After this time the start says what it waits for, or goes on without a server that it can spare.
-const PATIENCE: Duration = Duration::from_secs(10);
+pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The leader takes a node at a new address only after the old one has been silent for a while.
 const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
 
@@ -76,11 +76,7 @@ impl Instance {
         let access_key = self.set_up_keys(pair, &client).await;
         let access_key = self.unless_full(access_key, "the key pair")?.flatten();
 
-        let poll = Poll::begin();
-        while !self.follow_nodes(&client).await.unwrap_or(false) && (is_new || poll.0.elapsed() < patience) {
-            self.must_not_have_ended(ServerRole::Chunk, is_new)?;
-            poll.wait().await;
-        }
+        self.await_nodes(&client, is_new, patience).await?;
         let created = buckets.create(&client, self.output).await;
         self.unless_full(created, "the buckets")?;
         self.run_servers(ServerRole::Gateway)?;
@@ -130,6 +126,31 @@ impl Instance {
         manifest.own_members().any(|(_, own)| {
             manifest.members.get(&own.name).is_some_and(|old| *old != manifest.address(own.port))
         })
+    }
+
+    /// A new cluster waits for all of them, without a limit.
+    pub async fn await_nodes(
+        &mut self,
+        client: &Client,
+        is_new: bool,
+        patience: Duration,
+    ) -> Result<(), CliError> {
+        let poll = Poll::begin();
+        while !self.follow_nodes(client).await.unwrap_or(false) && (is_new || poll.0.elapsed() < patience) {
+            self.must_not_have_ended(ServerRole::Chunk, is_new)?;
+            poll.wait().await;
+        }
+        Ok(())
+    }
+
+    /// The member starts again with the backup, and until then it is ready as the empty cluster, whose key `founding` has.
+    pub async fn await_restored(&self, founding: &Client) -> Result<(), CliError> {
+        let poll = Poll::begin();
+        while !founding.status().await.is_err_and(|error| Exit::from(error.code) == Exit::Denied) {
+            self.must_not_have_ended(ServerRole::Metadata, true)?;
+            poll.wait().await;
+        }
+        Ok(())
     }
 
     /// A new cluster acknowledges no write before all its members vote.

@@ -6,7 +6,7 @@ mod access;
 mod founder;
 pub(super) mod from_disks;
 mod own_servers;
-mod source;
+pub(crate) mod source;
 
 use std::path::{Path, PathBuf};
 
@@ -30,10 +30,9 @@ use super::{disk_members, key_command, renew, self_join};
 use crate::cluster::{self, restore_steps, token};
 use crate::pki::kit::RecoveryKit;
 use crate::pki::split_address;
-use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, format, text_file};
 use founder::{Condition, Founder};
-use source::Source;
+use source::{Source, SourceOptions};
 
 /// An issuing CA of the backup that ends sooner is replaced.
 const MIN_ISSUER_LIFE_MS: u64 = 30 * 86_400_000;
@@ -47,11 +46,8 @@ pub(super) struct RestoreOptions {
     /// its system disk goes on with the metadata on its data disks
     #[arg(long, value_name = "DIR", help_heading = "Restore")]
     pub kit: Option<PathBuf>,
-    /// The snapshot of a content backup [default: the newest]
-    #[arg(long, value_name = "NAME", requires = "restore", help_heading = "Restore")]
-    snapshot: Option<String>,
     #[command(flatten)]
-    s3: S3Flags,
+    source: SourceOptions,
 }
 
 fn conflict(message: String, hint: &str) -> CliError {
@@ -69,8 +65,8 @@ pub(super) async fn run(
     let own_address = offers.first().and_then(v1::JoinOffer::metadata_address);
     let own_address = own_address.ok_or_else(|| CliError::usage("name this machine's host"))?;
     let (user, kit) = (ServiceUser::find().await?, RecoveryKit::open_keys(kit)?);
-    let source = Source::open(backup, &args.restore, context).await?;
-    source.must_open_with(&kit)?;
+    let source = Source::open(backup, &args.restore.source, context).await?;
+    source.must_open_with(&kit).await?;
     let (cluster, root_pem, output) = (kit.root.cluster(), kit.root.cert_pem(), context.output);
     source.warn_of_newer_backup(&args.machine.disks, output);
     from_disks::must_have_no_member(&args.machine.disks.resolve()?)?;
@@ -96,9 +92,7 @@ pub(super) async fn run(
     let metadata: Vec<String> = offers.iter().filter_map(v1::JoinOffer::metadata_address).collect();
     let dialer = Dialer::new(Tls::client(root_pem.as_bytes(), Some(cluster))?);
     let (begun, own_name) = (staged.dir().join("begun"), format!("{}={own_address}", offers[0].machine));
-    let members = source.backup.topology.iter().filter(|server| server.role == ServerRole::Metadata.word());
-    let mut asked: Vec<_> = members.map(|server| server.address.clone()).chain(metadata.clone()).collect();
-    asked.push(source.backup.address.clone());
+    let mut asked = [source.member_addresses(), metadata.clone()].concat();
     match text_file::read(&begun) {
         Ok(name) if *name == own_name => {}
         Ok(name) => {
@@ -184,7 +178,7 @@ pub(super) async fn run(
     let client = access::retire(&client, &admin, context).await?;
     let (status, enrollment) = (client.status().await?, client.enrollment().await?);
     if let Some(recovery) = status.recovery.filter(|_| source.has_content()) {
-        let line = format!("dfsctl cluster restore {} --chunks-only", args.restore.s3.with_source(backup));
+        let line = format!("dfsctl {}", source.chunks_command());
         restore_steps::note_chunks_command(&recovery, &line)?;
     }
     let backups = cluster::backup::set_up(&client, &kit, output).await;
