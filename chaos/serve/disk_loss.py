@@ -118,7 +118,7 @@ def removed_disks():
 
     server = serve(*"pqrst")
     before = keys("p")
-    for name in ("main-disk3", "main-disk5"):
+    for name in ("main-disk5", "main-disk3"):
         said = dfsctl("machine remove", name).stdout
         assert "without the folder" in said and "dfsctl leave" not in said, said
     dfsctl("key add p/metadata/recovery-kit/master.key")

@@ -30,7 +30,8 @@ impl LocalServer {
             let error = CliError::failed(format!(
                 "this machine is in no cluster: {SETTINGS_DIR} has no settings of a server"
             ));
-            let hint = "run this on a machine of the cluster. `dfsctl cluster token create` prints the line with which one joins";
+            let hint = "run this on a machine of the cluster. `dfsctl cluster token create` prints the line with which one joins. \
+                        `dfsctl serve` needs no such command: its disks are the folders that its start names";
             return Err(CliError { exit: Exit::NotFound, ..error }.with_hint(hint));
         }
         Ok(all)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use cluster_health::{Remedy, Setup, Supervisor};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 
@@ -30,7 +31,10 @@ pub(super) fn must_keep_quorum(
         let message = format!(
             "{left} metadata servers would be left, of which {answering} answer and keep up: that is no quorum"
         );
-        return Err(refusal(message, format!("start those that are down, or {}", replacement_first(plan))));
+        return Err(refusal(
+            message,
+            format!("start those that are down, or {}", replacement_first(plan, status)),
+        ));
     }
     if left < 3 {
         output.warning(format!(
@@ -41,13 +45,18 @@ pub(super) fn must_keep_quorum(
     Ok(())
 }
 
-fn replacement_first(plan: &RemovalPlan) -> String {
+fn replacement_first(plan: &RemovalPlan, status: &v1::ClusterStatusResponse) -> String {
+    let setup = Setup::of(status);
+    let is_served = |name: &str| setup.supervisor_of(name) == Supervisor::Serve;
     match plan.machines.first() {
         Some(old) => format!(
             "let its replacement join first, at this or another host:\n\n  dfsctl cluster token create {} --replaces {}\n",
             quoted(old.host()),
             quoted(&old.name)
         ),
+        None if plan.servers.iter().any(|server| is_served(&server.name)) => {
+            format!("first {}", setup.word(&[Remedy::AddDisk.step()]))
+        }
         None => plan
             .alternative
             .unwrap_or("add one first, with `dfsctl disk add` or `dfsctl cluster token create`")
@@ -92,7 +101,7 @@ pub(super) async fn must_keep_chunks(
         if polls == JOIN_POLLS || !is_disk_joining(&now, client).await {
             let hint = format!(
                 "keep fewer copies (`dfsctl bucket set BUCKET --copies N`), or {}",
-                replacement_first(plan)
+                replacement_first(plan, &now)
             );
             return Err(refusal(why, hint));
         }

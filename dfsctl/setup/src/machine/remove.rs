@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use cluster_health::machines::{Server, machines};
+use cluster_health::{Setup, Supervisor};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
 use dfsctl_kit::countdown::Countdown;
@@ -139,7 +140,14 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
             if gone.iter().any(|server| server.is_up) {
                 let names: Vec<&str> = gone.iter().map(|server| server.name.as_str()).collect();
                 let (host, names) = (format::printable(&gone[0].host), names.join(" "));
-                text += &format!("\n\nOn {host}, where they still run, as root:\n\n  dfsctl leave {names}");
+                text += &match Setup::of(&status).supervisor_of(&machine.name) {
+                    Supervisor::Serve if gone.len() == machine.servers.len() => format!("\n\nStop `dfsctl serve` on {host}."),
+                    Supervisor::Serve if gone.iter().all(|server| server.role != ServerRole::Chunk) => String::new(),
+                    Supervisor::Serve => {
+                        format!("\n\nRestart `dfsctl serve` without the folder of {names}, which its log names, and then wipe that.")
+                    }
+                    _ => format!("\n\nOn {host}, where they still run, as root:\n\n  dfsctl leave {names}"),
+                };
             }
         }
         text

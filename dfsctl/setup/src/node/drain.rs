@@ -86,7 +86,8 @@ async fn too_few_nodes(client: &Client, node: &str) -> Option<String> {
 fn ways_out(node: &str) -> String {
     format!(
         "add a disk, and the drain goes on. Or end it with `dfsctl node resume {node}`. A disk can be replaced without a drain: \
-         `dfsctl disk replace` and `dfsctl node replace --if-redundant` check that the other nodes can rebuild its chunks"
+         `dfsctl disk replace` and `dfsctl node replace --if-redundant` check that the other nodes can rebuild its chunks, and so \
+         does `dfsctl serve` when it finds an empty disk at the same path"
     )
 }
 
