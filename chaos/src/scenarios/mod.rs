@@ -107,6 +107,7 @@ mod shared_buckets;
 mod slow_clients;
 mod slow_follower;
 mod snapshots;
+mod soak;
 mod sso;
 mod start_order;
 mod state_goes_back;
@@ -380,6 +381,7 @@ pub const SCENARIOS: &[Scenario] = &[
     shared_buckets::FOLDER_LINKS,
     slow_clients::SLOW_S3_CLIENTS,
     snapshots::SNAPSHOT_INSTALL_KILLED,
+    soak::SOAK,
     start_order::START_ORDER,
     store_once::SAME_CONTENT_TWICE,
     deltas::DELTAS,
