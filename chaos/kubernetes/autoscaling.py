@@ -9,8 +9,8 @@ from metrics_server import ADDRESS, GROUP, VERSION
 from release import is_ready
 from sandbox import until
 
-# 60 millicores for each gateway, with the requests of values-small.yaml: well above what the light load needs of a quick
-# build, and well below what the heavy one needs of a release build.
+# 60 millicores for each gateway, with the requests of values-small.yaml: well above what the light load needs of a
+# quick build, and well below what the heavy one needs of a release build.
 AUTOSCALING = {
     "minReplicas": 1,
     "maxReplicas": 3,
