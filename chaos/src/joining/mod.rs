@@ -5,6 +5,7 @@ pub mod keeper;
 mod leaving;
 mod offline;
 pub mod one_machine;
+pub mod quorum;
 mod refusals;
 mod renewal;
 mod restart;

@@ -43,7 +43,7 @@ pub fn six_disks() -> Result<()> {
     ])
 }
 
-fn boot(site: &Site, name: &'static str) -> Result<Machine> {
+pub(super) fn boot(site: &Site, name: &'static str) -> Result<Machine> {
     let mut machine = site.boot(name)?;
     let timing = [("DFS_NODE_SUSPECT_MS", "4000"), ("DFS_NODE_DOWN_MS", "6000")];
     machine.environment.extend(timing.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -57,7 +57,7 @@ fn verdict(cases: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     Ok(())
 }
 
-fn await_state(admin: &Machine, node: &str, state: &str) -> Result<()> {
+pub(super) fn await_state(admin: &Machine, node: &str, state: &str) -> Result<()> {
     until("the state of a node", PATIENCE, || {
         let shown = admin.json(&format!("dfsctl node show {node}"))?;
         ensure!(shown["state"] == state, "not {state}: {shown}");

@@ -46,8 +46,12 @@ pub const INIT_THREE_DISKS: Scenario = Scenario {
 pub const MACHINES_GO: Scenario = Scenario {
     name: "machines-go",
     about: "Ctrl-C on a terminal cancels what cannot be undone, and a machine that reboots is not absent. A disk that is not \
-            mounted and a schedule that ends are problems. After a lost quorum, replacements get their members.",
-    run: |context| joining::retiring::machines(context.seed),
+            mounted and a schedule that ends are problems. After a lost quorum, replacements get their members, and \
+            the manual's commands bring the cluster back.",
+    run: |context| {
+        joining::retiring::machines(context.seed)?;
+        joining::quorum::recover(context.seed)
+    },
     ..Scenario::DEFAULT
 };
 
