@@ -69,7 +69,7 @@ test-upgrade: build-chaos ## a cluster of each release gets these programs under
 test-chaos: build-chaos ## every scenario with drawn seeds and more rounds, the mixture of faults for five minutes
 	@scripts/test.sh chaos
 
-soak: build-chaos ## the mixture of faults for an hour (CHAOS_SECONDS=N), then new seeds of the simulation for half as long
+soak: build-chaos ## an hour of faults (CHAOS_SECONDS=N) with a mount, a mirror, compression and a code, then new seeds of the simulation for half as long
 	@scripts/test.sh soak
 	@scripts/simulate.sh --seconds $$(($${CHAOS_SECONDS:-3600} / 2))
 
@@ -109,13 +109,13 @@ docker-up: ## images and a cluster of containers, a file in and out; needs only 
 docker-down: ## stop the containers, keep their data (VOLUMES=1 deletes it)
 	@scripts/docker.sh down
 
-docker-test: build build-bridge ## the same under its own name, with the programs of ./bin (SOURCE=1 compiles in the image)
+docker-test: $(if $(DFS_BIN_DIR),,build build-bridge) ## the same under its own name, with the programs of ./bin (SOURCE=1 compiles in the image)
 	@scripts/docker-test.sh
 
-k8s-check: build build-bridge ## manifests: rendered as committed, valid for three versions, and within our own rules
+k8s-check: $(if $(DFS_BIN_DIR),,build build-bridge) ## manifests: rendered as committed, valid for three versions, and within our own rules
 	@scripts/k8s.sh check
 
-k8s-test: build build-bridge ## the pods of the overlay ipfs under podman, a file in and out (root)
+k8s-test: $(if $(DFS_BIN_DIR),,build build-bridge) ## the pods of the overlay ipfs under podman, a file in and out (root)
 	@scripts/k8s.sh test
 
 clean: ## delete this clone's build products, never data
