@@ -89,8 +89,8 @@ pub async fn run(args: FsckArgs, context: &Context) -> Result<(), CliError> {
 }
 
 async fn count(client: &Client, buckets: &[String], context: &Context) -> Result<Census, CliError> {
-    let nodes_unconfirmed = match settled_status(client, awaited, context.output).await {
-        Ok(status) => Some(unconfirmed(&status).map(|node| node.node_id.clone()).collect()),
+    let nodes_unconfirmed = match settled_status(client, unconfirmed, context.output).await {
+        Ok(status) => Some(unconfirmed(&status).into_iter().map(str::to_owned).collect()),
         Err(error) if error.code == ErrorCode::PermissionDenied => None,
         Err(error) => return Err(error.into()),
     };
@@ -108,12 +108,6 @@ async fn count(client: &Client, buckets: &[String], context: &Context) -> Result
             return Ok(census);
         }
     }
-}
-
-/// A dead node that drains never becomes down, so it is named without a wait.
-fn awaited(status: &v1::ClusterStatusResponse) -> Vec<&str> {
-    let can_settle = |node: &&v1::NodeInfo| node.is_alive || node.state() != v1::NodeState::Draining;
-    unconfirmed(status).filter(can_settle).map(|node| node.node_id.as_str()).collect()
 }
 
 impl Census {

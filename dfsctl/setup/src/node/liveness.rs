@@ -28,14 +28,15 @@ pub(crate) fn is_unheard(node: &v1::NodeInfo) -> bool {
 }
 
 /// Nodes whose listed copies count although they may be gone: those that are silent and not down, and those whose inventory an
-/// open recovery has yet to compare with the state.
-pub(crate) fn unconfirmed(status: &v1::ClusterStatusResponse) -> impl Iterator<Item = &v1::NodeInfo> {
+/// open recovery has yet to compare with the state. The copies of a node that drains never count.
+pub(crate) fn unconfirmed(status: &v1::ClusterStatusResponse) -> Vec<&str> {
     let counting: BTreeSet<&String> = status.recovery_progress.iter().flat_map(|all| &all.counting).collect();
-    status.nodes.iter().filter(move |node| {
+    let nodes = status.nodes.iter().filter(|node| {
         node.chunks > 0
-            && matches!(node.state(), NodeState::Up | NodeState::Suspect | NodeState::Draining)
+            && matches!(node.state(), NodeState::Up | NodeState::Suspect)
             && (!node.is_alive || is_unheard(node) || counting.contains(&node.node_id))
-    })
+    });
+    nodes.map(|node| node.node_id.as_str()).collect()
 }
 
 /// The first status in which `awaited` names no node, or the last one before the limit.
@@ -77,8 +78,8 @@ mod tests {
             (Up, true, true, true, (false, true)),
             (Suspect, false, false, false, (true, true)),
             (Suspect, false, true, false, (false, true)),
-            (Draining, true, false, false, (true, true)),
-            (Draining, false, false, false, (false, true)),
+            (Draining, true, false, false, (true, false)),
+            (Draining, false, false, false, (false, false)),
             (Down, false, false, true, (false, false)),
         ] {
             let node = v1::NodeInfo {
@@ -95,9 +96,9 @@ mod tests {
                 recovery_progress: is_counting.then_some(progress),
                 ..Default::default()
             };
-            assert_eq!((is_unheard(&node), unconfirmed(&status).count() == 1), expected, "{node:?}");
+            assert_eq!((is_unheard(&node), unconfirmed(&status) == ["n1"]), expected, "{node:?}");
             status.nodes[0].chunks = 0;
-            assert_eq!(unconfirmed(&status).count(), 0);
+            assert!(unconfirmed(&status).is_empty());
         }
     }
 }
