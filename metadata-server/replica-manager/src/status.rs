@@ -73,7 +73,7 @@ impl ReplicaManager {
         let waiting = self.waiting.get(&at.node, self.now());
         let (waits_for, waits_reason) = waiting.map(|server| (server.why, server.reason)).unwrap_or_default();
         let scrub = life.as_ref().and_then(|life| life.scrub.clone()).unwrap_or_default();
-        let heard_unix_ms = life.as_ref().map_or(0, |life| life.heard_unix_ms);
+        let heard_unix_ms = self.registry.shown_heartbeat_unix_ms(&at.node, at.incarnation, at.alive);
         let silence = if at.alive { Default::default() } else { self.silence(&at.node, &found.row)? };
         Ok(v1::NodeInfo {
             node_id: found.row.node_id.clone(),

@@ -132,6 +132,17 @@ impl NodeRegistry {
         life.and_then(|life| life.heard).is_some_and(|heard| heard >= known.listening_since)
     }
 
+    /// The last heartbeat, for the status. A leader that regains its quorum presumes its nodes alive, as a new one does. Their
+    /// earlier heartbeats would pass for evidence of that, so it shows 0 too.
+    pub fn shown_heartbeat_unix_ms(&self, node: &NodeId, incarnation: Incarnation, is_alive: bool) -> u64 {
+        if is_alive && !self.was_heard(node, incarnation) {
+            return 0;
+        }
+        let known = self.lock();
+        let life = known.lives.get(node).filter(|life| life.incarnation == incarnation);
+        life.map_or(0, |life| life.heard_unix_ms)
+    }
+
     /// Whether the node answers, as far as this leader can tell: heard in time, or up by the state and
     /// not a suspect interval silent since this leadership began.
     pub fn is_alive(

@@ -42,6 +42,21 @@ fn silence_without_a_quorum_neither_condemns_nor_revives_a_node() {
     assert!(registry.was_heard(&node, INCARNATION));
 }
 
+/// A node that died while the leader had no quorum looked alive and heard, and vouched for a disk that was given up.
+#[test]
+fn a_heartbeat_from_before_a_lost_quorum_is_no_evidence() {
+    let node = NodeId::new("n1").unwrap();
+    let registry = registry_with(&node, 1_000_000);
+    let shown = |now: u64| {
+        let is_alive = registry.is_alive(&node, INCARNATION, TIMES, now);
+        (is_alive, registry.shown_heartbeat_unix_ms(&node, INCARNATION, is_alive))
+    };
+    assert!(registry.heard(&node, &v1::HeartbeatRequest::default(), INCARNATION, (1_001_000, 7)));
+    assert_eq!(shown(1_002_000), (true, 7));
+    registry.restart_listening(1_060_000);
+    assert_eq!([shown(1_064_999), shown(1_065_000)], [(true, 0), (false, 7)]);
+}
+
 #[test]
 fn a_new_leader_judges_nobody_before_one_interval() {
     let node = NodeId::new("n1").unwrap();
