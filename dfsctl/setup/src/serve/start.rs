@@ -77,6 +77,9 @@ impl Instance {
         let access_key = self.unless_full(access_key, "the key pair")?.flatten();
 
         self.await_nodes(&client, is_new, patience).await?;
+        // Disks without a member have waited for a new master key, which the next backup may need.
+        let saved = self.save();
+        self.report("save", saved);
         let created = buckets.create(&client, self.output).await;
         self.unless_full(created, "the buckets")?;
         self.run_servers(ServerRole::Gateway)?;

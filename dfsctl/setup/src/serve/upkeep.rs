@@ -40,9 +40,9 @@ impl Instance {
             let (have_disks_changed, has_kit_changed) = (self.follow_disks().await, self.follow_kit());
             if have_disks_changed || has_kit_changed {
                 (self.knows_removals, has_kit_spread) = (false, false);
-                if has_kit_changed && let Some(client) = &client {
+                if has_kit_changed {
                     // Without a response, members get the key all the same: they may be waiting for it.
-                    let _ = timeout(DISK_POLL, self.follow_nodes(client)).await;
+                    let _ = timeout(DISK_POLL, self.learn_removals()).await;
                 }
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
@@ -98,6 +98,12 @@ impl Instance {
         }
         *kept = Some(client);
         Ok(members? && nodes)
+    }
+
+    /// With a client of its own, because none is kept before the first round or after a failure.
+    async fn learn_removals(&mut self) -> Result<(), CliError> {
+        let client = self.connect(&self.manifest.admin_key).await?;
+        self.follow_nodes(&client).await.map(drop)
     }
 
     /// Returns whether an operator has changed it.
