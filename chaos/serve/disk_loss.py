@@ -127,6 +127,8 @@ def removed_disks():
     dfsctl("key add p/metadata/recovery-kit/master.key")
     server = serve(*"pqrst")
     until("the next key on them", lambda: keys("p") == keys("q") == keys("s"))
+    for disk in "rt":
+        server.says(f"leave {Path(disk).resolve()} out")
     server.stop()
     assert keys("r") == keys("t") == before != keys("p")
 

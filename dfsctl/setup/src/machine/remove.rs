@@ -143,9 +143,10 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
                 text += &match Setup::of(&status).supervisor_of(&machine.name) {
                     Supervisor::Serve if gone.len() == machine.servers.len() => format!("\n\nStop `dfsctl serve` on {host}."),
                     Supervisor::Serve if gone.iter().all(|server| server.role != ServerRole::Chunk) => String::new(),
-                    Supervisor::Serve => {
-                        format!("\n\nRestart `dfsctl serve` without the folder of {names}, which its log names, and then wipe that.")
-                    }
+                    Supervisor::Serve => format!(
+                        "\n\nWhen the log of `dfsctl serve` says to leave it out, restart without the folder of {names}, and then wipe \
+                         that. Until then it may have a metadata server, and get new master keys."
+                    ),
                     _ => format!("\n\nOn {host}, where they still run, as root:\n\n  dfsctl leave {names}"),
                 };
             }

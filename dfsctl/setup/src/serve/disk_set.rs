@@ -9,6 +9,7 @@ use super::manifest::{DiskRecord, MemberState};
 use crate::CliError;
 use crate::dev::conflict;
 use crate::machine::adoption;
+use crate::machine::disk_layout::MEMBERS;
 
 impl Instance {
     /// The number of the disk in `path`, if it is one of this machine.
@@ -141,7 +142,14 @@ impl Instance {
                 (false, false) => Err(conflict(format!("the disk of {name} is missing; it was at {path}")).with_hint(format!(
                     "mount it or an empty one there, and name that folder. `dfsctl machine remove {name}` goes on without it"
                 ))),
-                (true, true) => Err(conflict(format!("{name} was removed from the cluster: leave {path} out"))),
+                (true, true) if record.has_left() => {
+                    Err(conflict(format!("{name} was removed from the cluster: leave {path} out")))
+                }
+                // One of more members is about to be removed too.
+                (true, true) if self.manifest.members.len() < MEMBERS => {
+                    Err(conflict(format!("{name} was removed from the cluster, but {path} still has a metadata server"))
+                        .with_hint("keep that folder until the cluster has three of them, as it has with three other disks"))
+                }
                 _ => Ok(()),
             };
             self.report(&format!("lost {number}"), state);

@@ -185,6 +185,9 @@ mod tests {
         for number in [2, 3] {
             instance.manifest.disks.get_mut(&number).unwrap().removed = true;
         }
+        instance.report_missing_disks();
+        assert!(instance.warnings["lost 2"].ends_with(" out"));
+        assert!(instance.warnings["lost 3"].contains("keep that folder"), "it has the only metadata");
         instance.manifest.admin_key = "another".to_owned();
         add_key(1, 2);
         assert!(instance.follow_kit());
