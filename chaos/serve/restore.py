@@ -52,6 +52,7 @@ def every_disk_lost():
     for (bucket, key), body in FILES.items():
         ledger.s3.put_object(Bucket=bucket, Key=key, Body=body)
     dfsctl(f"cluster backup --content {SOURCE}")
+    dfsctl("cluster backup only-metadata")
     shutil.copytree("a/metadata/recovery-kit", "kit")
     refused(f"x y z {RESTORE}", "serves this cluster")
     stop(server)
@@ -66,6 +67,7 @@ def every_disk_lost():
     for folder in ("a", "b", "c", os.environ["HOME"]):
         shutil.rmtree(folder)
 
+    refused("u v w --restore only-metadata --kit kit", "has only the metadata", code=7)
     kill_restore("xyz")
     refused("x y z", "a restore was interrupted")
     said = dfsctl(f"serve x y z {RESTORE}").stdout

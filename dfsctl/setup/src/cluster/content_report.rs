@@ -114,6 +114,6 @@ pub(super) fn add_fields(value: &mut Value, more: Value) {
     }
 }
 
-pub(super) fn integrity(message: String) -> CliError {
+pub(crate) fn integrity(message: String) -> CliError {
     CliError { exit: Exit::Integrity, code: "integrity", message, hint: None, advice: None }
 }

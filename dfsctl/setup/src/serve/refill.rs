@@ -5,6 +5,7 @@
 use dfs_client::v1::{self, ServerRole};
 use dfs_client::{Client, ErrorCode};
 use dfs_transfer::backup::{RestoreReport, await_chunk_servers, restore_chunks};
+use futures::TryStreamExt as _;
 
 use super::instance::Instance;
 use super::manifest::DiskRecord;
@@ -26,6 +27,13 @@ impl Instance {
         self.save()?;
         self.run_servers(ServerRole::Chunk)?;
         self.output.note("each chunk server is refused once, until it has replaced its lost disk");
+        let lost: Vec<_> = self.missing_disks().map(|(number, _)| self.manifest.node_name(number)).collect();
+        if !lost.is_empty() {
+            self.output.note(format!(
+                "no folder replaces {}, so the wait for them lasts to its limit",
+                lost.join(", ")
+            ));
+        }
         // Only chunk servers on these folders can wait to be accepted. An old disk that turns up is still a server of its own.
         await_chunk_servers(&client, true, &self.output).await?;
         self.await_nodes(&client, false, PATIENCE).await?;
@@ -33,6 +41,12 @@ impl Instance {
             Some(repository) => Ok(Some(restore_chunks(repository, &client, &self.output).await?)),
             None => Ok(None),
         }
+    }
+
+    pub async fn has_lost_chunks(&self) -> Result<bool, CliError> {
+        let client = self.connect(&self.manifest.admin_key).await?;
+        let first = client.lost_chunks().try_next().await?;
+        Ok(first.is_some())
     }
 
     /// Gives each node of the backup a record, so that no folder gets the name of a removed one, now or later.

@@ -13,7 +13,7 @@ use super::disk::Disk;
 use super::instance::Instance;
 use super::kit::{Kit, key_command};
 use super::manifest::{Manifest, MemberState, Phase};
-use crate::cluster::content_report::report_chunks;
+use crate::cluster::content_report::{integrity, report_chunks};
 use crate::cluster::topology::only_machine;
 use crate::dev::conflict;
 use crate::interrupted::quoted;
@@ -114,9 +114,11 @@ impl Instance {
     }
 
     pub async fn restore(&mut self, source: &Source<'_>, context: &Context) -> Result<(), CliError> {
+        source.warn_of_newer_backup(&self.paths, self.output);
         self.restore_metadata(source, context).await?;
         let is_all_new = matches!(self.manifest.phase, Phase::Refilling { .. });
         let chunks = if is_all_new { self.refill(source).await? } else { None };
+        let lacks_content = is_all_new && chunks.is_none() && self.has_lost_chunks().await?;
         self.manifest.phase = Phase::Running;
         self.save()?;
 
@@ -124,15 +126,22 @@ impl Instance {
         let mut text =
             format!("The metadata is as it was at {taken}, with {files} files. So are users and keys.");
         if is_all_new {
-            text += &self.about_new_folders(source);
+            text += &self.about_new_folders();
         }
         let lacks_chunks = chunks.as_ref().is_none_or(|done| done.unreadable_chunks > 0);
         text += &self.next_steps((source.has_content() && lacks_chunks).then(|| source.chunks_command()))?;
         let value = json!({ "taken": taken, "files": files });
         match &chunks {
-            Some(done) => report_chunks(done, value, &format!("\n{text}"), context.output),
-            None => context.output.result(&value, || text),
+            Some(done) => report_chunks(done, value, &format!("\n{text}"), context.output)?,
+            None => context.output.result(&value, || text)?,
         }
+        if lacks_content {
+            return Err(integrity("the content of files is missing, because this backup has only the metadata".to_owned()).with_hint(
+                "after the start, `dfsctl cluster fsck` names them, and `dfsctl cluster restore s3://BUCKET --chunks-only` takes it \
+                 from a content backup. If a disk is left, restore again with that one and empty folders",
+            ));
+        }
+        Ok(())
     }
 
     async fn restore_metadata(&mut self, source: &Source<'_>, context: &Context) -> Result<(), CliError> {
@@ -161,13 +170,7 @@ impl Instance {
         Ok(())
     }
 
-    fn about_new_folders(&self, source: &Source<'_>) -> String {
-        if !source.has_content() {
-            self.output.warning(
-                "this backup has only the metadata, so most files have no content: `dfsctl cluster fsck` names them. \
-                 `dfsctl cluster restore s3://BUCKET --chunks-only` takes it from a content backup",
-            );
-        }
+    fn about_new_folders(&self) -> String {
         let mut text = "\nClients keep their keys and ca.pem. To have the key pair in s3.env again, set DFS_ROOT_USER and \
                         DFS_ROOT_PASSWORD."
             .to_owned();
