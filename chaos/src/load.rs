@@ -33,6 +33,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const LATE: Duration = Duration::from_secs(5);
 /// In so many operations there were some by intruders.
 const MANY: usize = 500;
+/// So many serial numbers share the prefix of a set. Only a list of one page can be checked, however long the load runs.
+const SET_SERIALS: u64 = 256;
 
 /// Clients that work until this is dropped.
 pub struct Load {
@@ -267,7 +269,11 @@ impl Worker {
                 70..75 => self.intrude(Intruder::drawn(draw("intruder", 2)), draw("deed", DEEDS), name).await,
                 75..80 if name.starts_with("mixed") => self.delete(name).await,
                 75..88 => self.member(draw("delete", 3) == 0).await,
-                88..94 => self.list_members().await,
+                88..94 => {
+                    let newest = self.shared.serial.load(Ordering::Relaxed) / SET_SERIALS;
+                    let set = if draw("newest", 2) == 0 { newest } else { draw("set", newest + 1) };
+                    self.list_members(set).await;
+                }
                 94..97 => self.rename(draw("from", 3), draw("to", 3)).await,
                 _ => self.see_token().await,
             }
@@ -411,7 +417,7 @@ impl Worker {
     /// Puts a file with a new name, and sometimes deletes it again.
     async fn member(&self, and_delete: bool) {
         let serial = self.shared.serial.fetch_add(1, Ordering::Relaxed);
-        let name = format!("set-{}-{serial}", self.number);
+        let name = format!("{}{}-{serial}", set_prefix(serial / SET_SERIALS), self.number);
         let start = self.shared.now();
         // Noted before the call, because a list may show the name before the answer arrives.
         self.shared.observed().lives.insert(name.clone(), Life { put: (start, NEVER), deleted: None });
@@ -477,9 +483,10 @@ impl Worker {
         }
     }
 
-    async fn list_members(&self) {
-        if let Some((start, end, names)) = self.names("set-").await {
-            self.shared.observed().lists.push(List { start, end, names });
+    async fn list_members(&self, set: u64) {
+        let prefix = set_prefix(set);
+        if let Some((start, end, names)) = self.names(&prefix).await {
+            self.shared.observed().lists.push(List { start, end, prefix, names });
         }
     }
 
@@ -511,6 +518,10 @@ impl Worker {
             self.shared.observed().sights.push(Sight { start, end, names });
         }
     }
+}
+
+fn set_prefix(set: u64) -> String {
+    format!("set-{set}-")
 }
 
 /// The content for a number. It begins with the number.

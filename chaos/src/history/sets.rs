@@ -17,6 +17,8 @@ pub struct Life {
 pub struct List {
     pub start: Moment,
     pub end: Moment,
+    /// It was asked only for the names that begin so.
+    pub prefix: String,
     pub names: BTreeSet<String>,
 }
 
@@ -35,7 +37,8 @@ pub fn check(lives: &BTreeMap<String, Life>, lists: &[List]) -> Vec<String> {
                 Some(_) => {}
             }
         }
-        for (name, life) in lives {
+        let asked = lives.range(list.prefix.clone()..).take_while(|(name, _)| name.starts_with(&list.prefix));
+        for (name, life) in asked {
             let there = life.put.1 != NEVER && life.put.1 < list.start;
             let stays = life.deleted.is_none_or(|(start, _)| start > list.end);
             if there && stays && !list.names.contains(name) {
@@ -51,7 +54,8 @@ mod tests {
     use super::*;
 
     fn list(start: Moment, end: Moment, names: &[&str]) -> List {
-        List { start, end, names: names.iter().map(|name| (*name).to_owned()).collect() }
+        let names = names.iter().map(|name| (*name).to_owned()).collect();
+        List { start, end, prefix: String::new(), names }
     }
 
     #[test]
@@ -72,5 +76,15 @@ mod tests {
         assert_eq!(found(list(13, 20, &["a", "b"])), 1, "b is deleted");
         assert_eq!(found(list(13, 20, &[])), 1, "a is missing");
         assert_eq!(found(list(2, 3, &["a", "b", "c", "d", "x"])), 2, "c is too early, x is nobody's");
+    }
+
+    #[test]
+    fn a_list_must_show_only_the_names_with_its_prefix() {
+        let life = Life { put: (0, 1), deleted: None };
+        let lives = BTreeMap::from(["0-a", "1-a", "1-b", "10-a"].map(|name| (name.to_owned(), life)));
+        let found =
+            |names: &[&str]| check(&lives, &[List { prefix: "1-".to_owned(), ..list(2, 3, names) }]).len();
+        assert_eq!(found(&["1-a", "1-b"]), 0);
+        assert_eq!(found(&["1-a"]), 1, "1-b is missing");
     }
 }
