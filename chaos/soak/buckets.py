@@ -6,7 +6,7 @@ from pathlib import Path
 
 from helpers import dfsctl_json
 from mount_cases import MIB, until
-from worker import OUTAGE, Worker, content, digest
+from worker import UNAVAILABLE, Worker, content, digest
 
 
 @dataclass
@@ -71,7 +71,7 @@ class BucketWorker(Worker):
             file.versions.append((json.loads(done.stdout)["version"], recipe))
 
     def note(self, file, recipe, what, done):
-        if done.returncode in OUTAGE:
+        if done.returncode == UNAVAILABLE:
             file.possible.append(recipe)
         else:
             file.possible = [recipe]
@@ -80,17 +80,16 @@ class BucketWorker(Worker):
     def purge(self, slot):
         file = self.slots[slot]
         file.versions.clear()
-        if self.attempt("rm", "--purge", "--force", self.address(file.name)).returncode in OUTAGE:
+        if self.attempt("rm", "--purge", "--force", self.address(file.name)).returncode == UNAVAILABLE:
             file.possible.append(None)
             return
         self.succeeded("purge")
         self.slots[slot] = None
         if file.is_in_doubt():
-            self.strays.append(file)
+            # What it had before the failed change is gone for good.
+            self.strays.append(File(file.name, [None, *file.possible[1:]]))
 
     def verify(self, found):
-        for file in self.strays:
-            file.possible.append(None)
         for file in self.files() + self.strays:
             possible = [digest(self.content(recipe)) for recipe in file.possible]
             assert found.pop(file.name, None) in possible, f"{self.address(file.name)} is none of {file.possible}"

@@ -13,6 +13,10 @@ STANDBY = os.environ["STANDBY"]
 # The mirror stops if over half of a bucket's files go within 30 s. A worker makes at most 60 steps in that time, and
 # has fewer slots than that. So with this many more files in its bucket it cannot provoke a stop.
 BALLAST = 200
+# After a pass that has failed, the mirror waits up to so many seconds for its next round.
+ROUND_PAUSE = 30
+# The codes of failures that no outage explains. The standby has no other writer.
+FAULTS = {"conflict", "inconsistent", "integrity", "internal"}
 
 
 class Mirror:
@@ -33,12 +37,12 @@ class Mirror:
         return ", ".join(f"{count} {what}" for what, count in self.counts.items())
 
     def check(self):
-        """No stop or conflict is right: the source never goes back, and the standby has no other writer."""
+        """No stop is right, because the source never goes back."""
         assert self.process.poll() is None, f"the mirror has ended with {self.process.returncode}"
         *lines, self.unread = (self.unread + self.passes.read()).split("\n")
         for report in map(json.loads, lines):
             codes = [failure["code"] for failure in report["failed"]]
-            assert report["stopped"] == 0 and "conflict" not in codes, f"the mirror has stopped: {report}"
+            assert report["stopped"] == 0 and FAULTS.isdisjoint(codes), f"the mirror has stopped or failed: {report}"
             self.counts.update({what: report[what] for what in ["copied", "deleted", "full_passes"]})
             self.counts.update(codes)
             if report["copied"]:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from buckets import BucketWorker
 from helpers import dfsctl
-from mirrored import Mirror
+from mirrored import ROUND_PAUSE, Mirror
 from mount_cases import Case, start_process, until
 from mounted import TIMEOUT, MountWorker
 from worker import FORK, HANGS
@@ -79,7 +79,7 @@ class Users:
             tally = worker.tally
             assert min(tally.changed_at.value, tally.read_at.value) > since, f"{worker.bucket} is stuck: {tally}"
             assert tally.changes.value > tally.failures.value, f"{worker.bucket} has mostly failed: {tally}"
-        assert self.mirror.copied_at > since, f"the mirror is stuck: {self.mirror}"
+        assert self.mirror.copied_at > since - ROUND_PAUSE, f"the mirror is stuck: {self.mirror}"
 
     def verify(self):
         self.stop.set()

@@ -22,8 +22,8 @@ MAX_KEPT = 64
 # A command that takes longer hangs.
 HANGS = 300
 NOT_FOUND = 3
-# The exit codes that an outage explains: failed, and unavailable.
-OUTAGE = {1, 6}
+# The only exit code that an outage explains. An internal error has 1.
+UNAVAILABLE = 6
 
 
 def content(label, length, compresses=False):
@@ -142,7 +142,7 @@ class Worker:
     def attempt(self, *words, also=()):
         """Runs dfsctl, which may fail as in an outage, or with one of the exit codes in `also`."""
         done = checked(DFSCTL, *words, code=None, timeout=HANGS)
-        if done.returncode in OUTAGE:
+        if done.returncode == UNAVAILABLE:
             self.failed(f"{words[0]}: exit {done.returncode}")
         else:
             assert done.returncode in (0, *also), f"{done.args}: exit {done.returncode}\n{done.stderr.decode()}"
@@ -151,11 +151,11 @@ class Worker:
     def cat(self, name, possible, *flags):
         """Whether the read has succeeded. Also one that fails must give no wrong byte."""
         done = self.attempt("cat", self.address(name), *flags, also=[NOT_FOUND])
-        if done.returncode in OUTAGE:
+        if done.returncode == UNAVAILABLE:
             is_right = not done.stdout or any(data and data.startswith(done.stdout) for data in possible)
         else:
             is_right = (None if done.returncode == NOT_FOUND else done.stdout) in possible
         lengths = [data if data is None else len(data) for data in possible]
         said = f"exit {done.returncode} after {len(done.stdout)} bytes: {done.stderr.decode()}"
         assert is_right, f"{done.args} gives none of its possible contents, whose lengths are {lengths}: {said}"
-        return done.returncode not in OUTAGE
+        return done.returncode != UNAVAILABLE
