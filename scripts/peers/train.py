@@ -6,6 +6,7 @@ measure what was trained. What is not run here is compiled for size.
 
 import argparse
 import random
+import signal
 import subprocess
 import sys
 import tempfile
@@ -71,6 +72,9 @@ def main() -> None:
     parser.add_argument("programs", type=Path, help="built with -C profile-generate")
     parser.add_argument("counts", type=Path, help="the folder that this option named")
     given = parser.parse_args()
+    # The servers are detached, so they would outlast these signals.
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, lambda number, _: sys.exit(128 + number))
     began = time.monotonic()
     with tempfile.TemporaryDirectory(prefix="dfs-pgo.") as folder:
         train(given.programs.resolve(), given.counts, Path(folder))
