@@ -8,6 +8,8 @@ if [[ -n $ours || " $PGO_LIBRARIES " == *" ${CARGO_PKG_NAME:-?} "* ]]; then
     # Programs that only count need no line numbers. rustc keeps their unused sections, but the archive of scripts/rocksdb.sh
     # links only without them. LLVM's -fast-isel with -optimize-regalloc=false compiles sooner, but gave programs that crash.
     if [[ $PGO_FLAG == profile-generate=* ]]; then set -- "$@" -C debuginfo=0 -C link-arg=-Wl,--gc-sections; fi
+    # dfsctl has counted without optimization (scripts/pgo.sh), so some of its counts do not fit, and are dropped.
+    if [[ ${CARGO_BIN_NAME:-} = dfsctl ]]; then set -- "$@" -C llvm-args=-no-pgo-warn-mismatch; fi
     exec "$@" -C "$PGO_FLAG"
   fi
 fi
