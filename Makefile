@@ -30,7 +30,10 @@ doctor: ## check what a build needs, install it if allowed
 build: doctor ## the release build of metadata-server, chunk-server, gateway and dfsctl into ./bin/ (QUICK=1: the quick build; PGO=1: guided by a profile)
 	@scripts/build.sh $(if $(filter 1,$(QUICK)),--quick)
 
-dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart, an SBOM and their checksums into ./dist/ (IPFS=1: with the bridge)
+# What is shipped, and compared with the peers, is guided by a profile.
+dist images bench-peers: export PGO ?= 1
+
+dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart, an SBOM and their checksums into ./dist/ (IPFS=1: with the bridge; PGO=0: built sooner, and slower)
 	@scripts/dist.sh
 
 images: $(if $(DFS_BIN_DIR),,build) ## container images with the same programs as the packages of make dist
