@@ -24,11 +24,15 @@ FILE_BYTES = (700, 9_000, 90_000, 2_500_000)
 class Trainee(Distribute):
     def stop(self) -> None:
         """A program writes its counts when it ends in good order."""
-        for child in self.children.values():
-            child.terminate()
-            child.wait(START_SECONDS)
-        if self.cluster.exists():
-            self.dfsctl("dev", "down", "--data-dir", self.cluster)
+        try:
+            for child in self.children.values():
+                child.terminate()
+                child.wait(START_SECONDS)
+        finally:
+            for child in self.children.values():
+                child.kill()
+            if self.cluster.exists():
+                self.dfsctl("dev", "down", "--data-dir", self.cluster)
 
     def bench(self, env_file: Path, rows: str) -> None:
         for row in rows.split(","):
