@@ -68,6 +68,8 @@ case ${PGO:-0} in
   0 | 1) ;;
   *) die "PGO=$PGO: write 1 or 0" ;;
 esac
+# cargo would put the programs into another folder, and those of an earlier build would be taken for them.
+[ -z "${CARGO_BUILD_TARGET:-}" ] || die "this builds only for the machine that it runs on: unset CARGO_BUILD_TARGET"
 use_target
 if [ "$profile" = release ]; then limit_jobs "$release_job_mib"; fi
 cd "$here"

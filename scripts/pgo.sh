@@ -24,7 +24,8 @@ profdata=$(find_profdata)
 use_target
 limit_jobs "$release_job_mib"
 use_rocksdb release
-folder=$CARGO_TARGET_DIR/pgo
+# Absolute, because the servers write their counts from folders of their own.
+folder=$(realpath -m "$CARGO_TARGET_DIR/pgo")
 profile=$folder/merged.profdata
 mkdir -p "$folder"
 exec 9>"$folder/lock"
@@ -41,6 +42,13 @@ forget_guided() { # TARGET
   forget_own_crates "$1"
   for name in $PGO_LIBRARIES; do rm -rf "$1/release/.fingerprint/$name"-????????????????; done
 }
+
+# Nor does it see a change of these options, or of the list of libraries.
+recipe=$(cat scripts/pgo.sh scripts/pgo-rustc.sh | sha256sum)
+if [ "$(cat "$folder/recipe" 2>/dev/null)" != "$recipe" ]; then
+  rm -rf "$folder/counting" "$folder/guided" "$profile"
+  printf '%s\n' "$recipe" >"$folder/recipe"
+fi
 
 # Each step has a target folder, which begins as a copy of the one before.
 seed() { # FROM TARGET
@@ -65,7 +73,8 @@ done
 seed "$CARGO_TARGET_DIR" "$folder/counting"
 compile "$folder/counting" "profile-generate=$folder/counts" "${cheaper[@]}"
 
-stale=$(find "${programs[@]/#/$folder/counting/release/}" -newer "$profile" 2>/dev/null) || stale=all
+# By the time of their last change of any kind: back on an earlier compiler, cargo links old files into place.
+stale=$(find "${programs[@]/#/$folder/counting/release/}" -cnewer "$profile" 2>/dev/null) || stale=all
 if [ -n "$stale" ] || [ scripts/peers/train.py -nt "$profile" ]; then
   stage "PGO 2/3: training"
   rm -rf "$folder/counts" "$profile"

@@ -11,3 +11,4 @@ mod kubernetes;
 mod layers;
 mod limits;
 mod linked;
+mod pgo;
