@@ -4,6 +4,7 @@ import manual
 from cluster import DISKS
 from machines import until
 
+PAGE = "operations/one-machine.md"
 AS_DFS = "runuser -u dfs -- "
 
 
@@ -12,9 +13,15 @@ def serve(cluster):
     machine = cluster.a
     for disk, name in zip(DISKS["a"], "abc", strict=True):
         machine.attach(disk, f"/mnt/{name}")
-    lines = "\n".join(manual.block("operations/one-machine.md", "enable --now dfs-serve"))
-    said = machine.run(lines.replace("sudo -u dfs ", AS_DFS).replace("sudo ", "")).text
-    assert "/mnt/a/metadata/s3.env" in said, said
+    lines = "\n".join(manual.block(PAGE, "enable --now dfs-serve"))
+    machine.run(lines.replace("sudo -u dfs ", AS_DFS).replace("sudo ", ""))
+
+    def has_greeted():
+        said = machine.run(manual.command(PAGE, "journalctl -u dfs-serve")).text
+        assert "/mnt/a/metadata/s3.env" in said, said
+
+    # The server tells systemd that it is ready before it prints this.
+    until("the greeting in the journal", has_greeted, 60)
     machine.run(f"seq 1000000 | {AS_DFS}dfsctl put - dfs://photos/numbers")
     machine.run("systemctl reload dfs-serve")
     until("a healthy server", lambda: machine.run(f"{AS_DFS}dfsctl cluster check"))
