@@ -28,6 +28,7 @@ mock_systemd() {
 life_cycle() {
   local wants=/etc/systemd/system/multi-user.target.wants
   [ -f /run/distribute.deb ] || fail "not in the overlay"
+  [[ $(dpkg-deb --field /run/distribute.deb Depends) == *"libstdc++6 (>= "[1-9]* ]] || fail "any libstdc++ satisfies the package"
   dpkg --no-triggers -i /run/distribute.deb
   runuser -u dfs -- dfsctl --version
   [[ $(mount.fuse.dfs 2>&1) == *"usage: mount.fuse.dfs"* ]] || fail "the helper for fstab is missing"

@@ -46,7 +46,7 @@ lay_out() { # FOLDER
 }
 
 make_deb() { # TREE
-  local root=$work/deb architecture glibc
+  local root=$work/deb architecture glibc gcc
   architecture=$(dpkg --print-architecture)
   install -d "$root/DEBIAN"
   mv "$1" "$root/usr"
@@ -57,8 +57,10 @@ make_deb() { # TREE
   mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
   mv "$root/usr/share/doc/distribute/LICENSE" "$root/usr/share/doc/distribute/copyright"
   glibc=$(objdump -T "$root/usr/bin"/* | grep -o 'GLIBC_[0-9.]*[0-9]' | cut -d_ -f2 | sort -V | tail -n 1)
+  # RocksDB needs the libstdc++ that it was compiled against. Where dpkg is not the package manager, its version is unknown.
+  gcc=$(dpkg-query --show --showformat '${Version}' libstdc++6 2>/dev/null | grep -o '^[0-9]*') || gcc=0
   # To dpkg, 1.0.0~rc.1 comes before 1.0.0 and 1.0.0-rc.1 after it. The file's name has no tilde, which forges replace.
-  sed -e "s/@VERSION@/${version/-/\~}/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/" \
+  sed -e "s/@VERSION@/${version/-/\~}/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/; s/@GCC@/$gcc/" \
     -e "s/@SIZE@/$(du -sk --apparent-size "$root/usr" | cut -f1)/" "$here/scripts/deb/control" >"$root/DEBIAN/control"
   install -m 755 "$here/scripts/deb"/{postinst,prerm,postrm} "$root/DEBIAN/"
   (cd "$root" && find usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
