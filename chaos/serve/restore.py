@@ -74,7 +74,7 @@ def every_disk_lost():
     start, *others = (shlex.split(line)[1:] for line in said.splitlines() if line.startswith("  dfsctl "))
     assert start[0] == "serve", said
     refused("x y z d", "before and after a restore")
-    server = serve(*start[1:])
+    server = serve(*start[1:]).says("whose secret is not in")
     ledger.verify()
     for (bucket, key), body in FILES.items():
         assert ledger.s3.get_object(Bucket=bucket, Key=key)["Body"].read() == body

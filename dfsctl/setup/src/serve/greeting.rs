@@ -11,6 +11,7 @@ use super::disk::is_volatile;
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY};
 use super::network::LOOPBACK;
+use super::root_key::RootKey;
 use crate::interrupted::quoted;
 use crate::machine::disk_layout::DiskLayout;
 use crate::{CliError, Context};
@@ -25,9 +26,10 @@ impl Instance {
             format!("  S3          {}", endpoint.s3_url),
             format!("  Console     {}", endpoint.console_url),
         ];
-        lines.extend(
-            access_key.map(|key| format!("  Key pair    {key}, with its secret in {}", s3_env.display())),
-        );
+        lines.extend(access_key.map(|key| match RootKey::is_saved(key, &s3_env) {
+            true => format!("  Key pair    {key}, with its secret in {}", s3_env.display()),
+            false => format!("  Key pair    {key}, whose secret is not in {}", s3_env.display()),
+        }));
         lines.extend(ca.iter().map(|ca| format!("  CA          {}", ca.display())));
         if !context.config_file().is_ok_and(|found| found == config) {
             lines.push(format!("  dfsctl      export DFSCTL_CONFIG={}", quoted(&config.to_string_lossy())));

@@ -175,8 +175,8 @@ impl Instance {
                         DFS_ROOT_PASSWORD."
             .to_owned();
         if self.missing_disks().next().is_some() {
-            text += "\nThere are fewer disks than before. For a bucket with more copies than disks, run `dfsctl bucket set BUCKET \
-                     --copies N`, or name more folders.";
+            text += "\nThere are fewer disks than before, and the default number of copies stays. Name more folders, or run \
+                     `dfsctl bucket set BUCKET --copies N` for each bucket with more copies than disks, also for new ones.";
         }
         if let Some(kit) = &self.manifest.kit {
             text += &format!(

@@ -69,6 +69,10 @@ impl RootKey {
         Some(Self { access_key: value(&lines, ACCESS_KEY)?, secret_key: value(&lines, SECRET_KEY)?.into() })
     }
 
+    pub(super) fn is_saved(access_key: &str, s3_env: &Path) -> bool {
+        Self::saved_in(s3_env).is_some_and(|pair| pair.access_key == access_key)
+    }
+
     async fn install(&self, client: &Client) -> Result<v1::S3KeyInfo, CliError> {
         let options = ApiKeyOptions { label: LABEL.to_owned(), ..Default::default() };
         let pair = Some((self.access_key.clone(), self.secret_key.clone()));
