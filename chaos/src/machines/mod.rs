@@ -121,7 +121,9 @@ impl Machine {
             &format!("--target={pid}"),
             &format!("--pid=/proc/{pid}/ns/pid_for_children"),
         ]);
-        command.arg("env").args(self.environment.iter().map(|(name, value)| format!("{name}={value}")));
+        // The scripts of `keeper` run these words themselves, with the variables of the suite.
+        command.args(["env", "--ignore-environment"]);
+        command.args(self.environment.iter().map(|(name, value)| format!("{name}={value}")));
         command
             .args(["bash", "-ec", &format!("cd; umask 077; {line}")])
             .env_clear()
