@@ -16,7 +16,7 @@ use crate::{content, curl};
 pub const READS_COMPLETE: Scenario = Scenario {
     name: "reads-complete",
     about: "Downloads by dfsctl, S3 and a share link, with no right to see older versions, complete while their file is \
-            overwritten, deleted or renamed. A purge and a revocation end them.",
+            overwritten, deleted or renamed. A purge and a revocation end them, and so does the end of the link.",
     run,
     ..Scenario::DEFAULT
 };
@@ -25,14 +25,17 @@ pub const READS_COMPLETE: Scenario = Scenario {
 const CHUNKS: usize = 130;
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// Its name, the commands that run during the downloads, and whether those complete. `@` stands for the file.
-const CHANGES: [(&str, &[&str], bool); 6] = [
-    ("overwritten", &["cp dfs://reads/small @"], true),
-    ("deleted", &["rm @", "cp dfs://reads/small @"], true),
-    ("renamed", &["mv @ dfs://reads/free"], true),
-    ("moved-onto", &["mv @ dfs://reads/taken", "mv dfs://reads/taken dfs://reads/free"], true),
-    ("purged", &["rm --purge @"], false),
-    ("revoked", &["cp dfs://reads/small @", "bucket unshare reads ann"], false),
+const ALL: &[&str] = &["dfsctl", "S3", "link"];
+
+/// Its name, the commands that run during the downloads, and the readers that complete. `@` stands for the file.
+const CHANGES: [(&str, &[&str], &[&str]); 6] = [
+    ("overwritten", &["cp dfs://reads/small @"], ALL),
+    ("deleted", &["rm @", "cp dfs://reads/small @"], ALL),
+    ("renamed", &["mv --keep-links @ dfs://reads/free"], ALL),
+    // This ends the link.
+    ("moved-onto", &["mv @ dfs://reads/taken", "mv dfs://reads/taken dfs://reads/free"], &["dfsctl", "S3"]),
+    ("purged", &["rm --purge @"], &[]),
+    ("revoked", &["cp dfs://reads/small @", "bucket unshare reads ann"], &[]),
 ];
 
 fn run(context: &Context) -> Result<()> {
@@ -52,7 +55,7 @@ fn run(context: &Context) -> Result<()> {
     s3.extend(variables.map(|(name, value)| (name.to_owned(), value.trim_matches(['\'', '"']).to_owned())));
 
     let mut failed = Vec::new();
-    for (name, commands, completes) in CHANGES {
+    for (name, commands, completing) in CHANGES {
         let file = format!("dfs://reads/{name}");
         cluster.dfsctl(["cp", "dfs://reads/large", &file])?;
         let link = cluster.json(["--config", config, "share", &file, "--gateway", &web_url(&cluster)?])?;
@@ -79,6 +82,7 @@ fn run(context: &Context) -> Result<()> {
             let output = child.wait_with_output()?;
             let got = [&first[..], &output.stdout].concat();
             ensure!(whole.starts_with(&got), "{name}: {reader} got other bytes");
+            let completes = completing.contains(&reader);
             if (output.status.success(), got.len() == whole.len()) != (completes, completes) {
                 let said = String::from_utf8_lossy(&output.stderr);
                 failed.push(format!(
