@@ -14,10 +14,12 @@ use_quick_build
 use_rocksdb debug
 cd "$here"
 
-# systemd-walk upgrades from release 0.9, whose first build takes longer than a scenario may. If this fails, the scenario says why.
-if [[ $kind =~ ^(integration|chaos)$ && ${SET:-all} = all && systemd-walk == *"${T:-}"* && $(id -u) -eq 0 ]]; then
-  scripts/upgrade.sh --programs 2c9bb705 >/dev/null || true
-fi
+# These walks upgrade from a release, whose first build would starve the scenarios beside them. If it fails, the walk says why.
+for walk in systemd-walk:2c9bb705 helm-walk:d77b5281; do
+  if [[ $kind =~ ^(integration|chaos)$ && ${SET:-all} = all && ${walk%:*} == *"${T:-}"* && $(id -u) -eq 0 ]]; then
+    scripts/upgrade.sh --programs "${walk#*:}" >/dev/null || true
+  fi
+done
 
 TMPDIR=$(mktemp -d /tmp/dfs-test.XXXXXX)
 # If a test writes into the user's folders by mistake, it is seen here.

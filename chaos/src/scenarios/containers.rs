@@ -57,8 +57,8 @@ pub const HELM_WALK: Scenario = Scenario {
             node dies, and after an uninstall and a new install every object reads back. Also as a subchart, \
             in Argo CD's order, with the autoscaler, and from release 0.10.",
     run: |_: &Context| script("helm-walk.sh", &[]),
-    weight: Weight::Alone,
-    // Its steps take about an hour, and the first run builds release 0.10.
+    weight: Weight::Busy,
+    // Its steps take 80 minutes, most of which they wait for pods.
     time_limit: Duration::from_secs(2 * 3600),
     ..Scenario::DEFAULT
 };
