@@ -7,7 +7,7 @@ use futures::Stream;
 use openraft::storage::{EntryResponder, RaftStateMachine};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, StorageError};
-use tempfile::TempDir;
+use server_kit::test_folder::TestFolder;
 
 use super::toy::Toy;
 use crate::kv::{Compression, StoreOptions};
@@ -22,7 +22,10 @@ use crate::storage::witness::{Witness, WitnessFile};
 use crate::types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// The suite purges logs that no state ever applied.
-struct Open;
+struct Open {
+    /// The folder stays until the log is closed.
+    _lock: Arc<DirectoryLock>,
+}
 
 #[async_trait::async_trait]
 impl PurgeGate for Open {
@@ -65,15 +68,16 @@ impl RaftStateMachine<TypeConfig> for Exporting {
 
 struct Builder;
 
-impl StoreBuilder<TypeConfig, LogStore, Exporting, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, LogStore, Exporting), StorageError<TypeConfig>> {
-        let dir = tempfile::tempdir().unwrap();
+impl StoreBuilder<TypeConfig, LogStore, Exporting, TestFolder> for Builder {
+    async fn build(&self) -> Result<(TestFolder, LogStore, Exporting), StorageError<TypeConfig>> {
+        let dir = TestFolder::create();
         let options = StoreOptions::new(Compression::None, 4 << 20);
-        let (lock, _) = DirectoryLock::take(dir.path()).unwrap().unwrap();
+        let lock = Arc::new(DirectoryLock::take(dir.path()).unwrap().unwrap().0);
+        let gate = Arc::new(Open { _lock: Arc::clone(&lock) });
         let raw = RawLog::create(&dir.path().join("log"), &options, 1).unwrap();
         let witness_file = WitnessFile::create(&dir.path().join("slots"), Witness::default()).unwrap();
-        let state = StateStore::create(dir.path(), &options, 1, Arc::new(Toy), Arc::new(lock)).unwrap();
-        let log = LogStore::new(raw, witness_file, Arc::new(Open), Arc::new(Space::unwatched())).unwrap();
+        let state = StateStore::create(dir.path(), &options, 1, Arc::new(Toy), lock).unwrap();
+        let log = LogStore::new(raw, witness_file, gate, Arc::new(Space::unwatched())).unwrap();
         let machine = StateMachine::new(Arc::clone(&state), Arc::new(Space::unwatched()));
         Ok((dir, log, Exporting(machine, state)))
     }

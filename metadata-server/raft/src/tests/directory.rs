@@ -8,7 +8,7 @@ use std::sync::Arc;
 use dfs_types::{ClusterId, NodeId, SystemClock};
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::{EntryPayload, RaftLogReader, RaftSnapshotBuilder};
-use tempfile::TempDir;
+use server_kit::test_folder::TestFolder;
 use transport::{Authority, ChannelPool, Dialer, Identity, Role, Tls};
 
 use super::toy::{Toy, damage_rows, tick, total};
@@ -26,7 +26,8 @@ use crate::types::{Entry, EntryData, LogId, Vote};
 type Damage = fn(&Home);
 
 struct Home {
-    dir: TempDir,
+    /// The thread that writes the log can have the last handle, and closes the databases after the test has ended.
+    dir: TestFolder,
 }
 
 fn id(term: u64, index: u64) -> LogId {
@@ -44,7 +45,7 @@ fn machine(opened: &Opened) -> StateMachine {
 
 impl Home {
     fn new() -> Self {
-        Self { dir: tempfile::tempdir().unwrap() }
+        Self { dir: TestFolder::create() }
     }
 
     fn settings(&self) -> RaftSettings {
