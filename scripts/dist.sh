@@ -58,7 +58,10 @@ make_deb() { # TREE
   mv "$root/usr/share/doc/distribute/LICENSE" "$root/usr/share/doc/distribute/copyright"
   glibc=$(objdump -T "$root/usr/bin"/* | grep -o 'GLIBC_[0-9.]*[0-9]' | cut -d_ -f2 | sort -V | tail -n 1)
   # RocksDB needs the libstdc++ that it was compiled against. Where dpkg is not the package manager, its version is unknown.
-  gcc=$(dpkg-query --show --showformat '${Version}' libstdc++6 2>/dev/null | grep -o '^[0-9]*') || gcc=0
+  gcc=$(dpkg-query --show --showformat '${Version}' libstdc++6 2>/dev/null | grep -o '^[0-9]*') || {
+    gcc=0
+    say "warning: dpkg does not know this machine's libstdc++, so the .deb also accepts one that is too old for the servers"
+  }
   # To dpkg, 1.0.0~rc.1 comes before 1.0.0 and 1.0.0-rc.1 after it. The file's name has no tilde, which forges replace.
   sed -e "s/@VERSION@/${version/-/\~}/; s/@ARCHITECTURE@/$architecture/; s/@GLIBC@/$glibc/; s/@GCC@/$gcc/" \
     -e "s/@SIZE@/$(du -sk --apparent-size "$root/usr" | cut -f1)/" "$here/scripts/deb/control" >"$root/DEBIAN/control"
