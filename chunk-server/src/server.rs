@@ -19,6 +19,7 @@ use server_kit::{GrpcHealth, GrpcMethods, Health, ServiceHealth, Shutdown, Worke
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use tokio_util::task::TaskTracker;
 use tonic::service::Routes;
 use transport::{Dialer, ListenLimits, Role, ServeOptions, Tls, TlsListener};
 
@@ -107,6 +108,7 @@ pub struct ChunkServer {
     shutdown: Shutdown,
     workers: Workers,
     seen: SeenPosition,
+    note_writes: TaskTracker,
     stop_workers: tokio_util::sync::DropGuard,
     serving: JoinHandle<()>,
     socket: Option<JoinHandle<()>>,
@@ -193,8 +195,10 @@ impl ChunkServer {
         let keeping = tokio::spawn(keeper.run());
 
         let seen = SeenPosition::load(data_dir.clone(), pool.clone());
+        let note_writes = TaskTracker::new();
         let membership = Membership {
             seen: seen.clone(),
+            note_writes: note_writes.clone(),
             node: node.clone(),
             tls,
             peers,
@@ -227,6 +231,7 @@ impl ChunkServer {
             metrics,
             keeping,
             seen,
+            note_writes,
         })
     }
 
@@ -248,8 +253,19 @@ impl ChunkServer {
     /// # Errors
     /// If the server ends because the store could not be opened.
     pub async fn finished(self) -> Result<(), DfsError> {
-        let Self { node, shutdown, workers, stop_workers, serving, socket, metrics, keeping, seen, .. } =
-            self;
+        let Self {
+            node,
+            shutdown,
+            workers,
+            stop_workers,
+            serving,
+            socket,
+            metrics,
+            keeping,
+            seen,
+            note_writes,
+            ..
+        } = self;
         if serving.await.is_err() {
             // Its panic is in the log already.
             shutdown.trigger();
@@ -262,6 +278,12 @@ impl ChunkServer {
             metrics.abort();
         }
         workers.finish(Instant::now() + WORKERS_DEADLINE).await;
+        note_writes.close();
+        if tokio::time::timeout(WORKERS_DEADLINE, note_writes.wait()).await.is_err() {
+            tracing::warn!(
+                "the disk has not taken all that the cluster told this node, which will ask again"
+            );
+        }
         seen.flush().await;
         let kept = keeping.await.unwrap_or_else(|_| Err(failed("keeping the store panicked: see the log")));
         drop((workers, stop_workers, seen));

@@ -151,7 +151,7 @@ fn frozen_disks(context: &Context) -> Result<()> {
 }
 
 fn frozen_node(cluster: &Cluster, disk: &Disk, seed: u64) -> Result<()> {
-    cluster.dfsctl(["bucket", "create", "coded"])?;
+    frozen_with_a_note_to_write(cluster, disk)?;
     put(cluster, seed)?;
     until_may_stop(cluster, "n2")?;
     let frozen = disk.freeze()?;
@@ -163,6 +163,22 @@ fn frozen_node(cluster: &Cluster, disk: &Disk, seed: u64) -> Result<()> {
     put(cluster, seed ^ 1)?;
     drop(frozen);
     at_rest(cluster)?;
+    until_may_stop(cluster, "n2")
+}
+
+/// With the first bucket, a node notes the founding of its cluster. Its heartbeats waited for that write, so it was called down.
+fn frozen_with_a_note_to_write(cluster: &Cluster, disk: &Disk) -> Result<()> {
+    let frozen = disk.freeze()?;
+    cluster.dfsctl(["bucket", "create", "coded"])?;
+    until_found(cluster, "problems", "node_stalled")?;
+    // The next leader wants a registration.
+    let leader = [cluster.leader()?];
+    cluster.stop_all(&leader)?;
+    cluster.start_all(&leader)?;
+    until_found(cluster, "problems", "node_stalled")?;
+    drop(frozen);
+    let note = cluster.process("n1")?.data_dir.join("FOUNDING");
+    until("the founding to be noted", PATIENCE, || Ok(std::fs::metadata(&note).map(drop)?))?;
     until_may_stop(cluster, "n2")
 }
 

@@ -15,12 +15,13 @@ use dfs_types::limits::{HEARTBEAT_DEADLINE_MS, NODE_HEARTBEAT_MS, NODE_SUSPECT_M
 use dfs_types::{ClusterId, DfsError, ErrorCode, Fingerprint, Position, RealmId, Secret};
 use server_kit::{Health, Next, Work, device, mounts};
 use tokio::sync::watch;
-use tokio_util::task::AbortOnDropHandle;
+use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use transport::Tls;
 
 use super::Node;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
+use super::note_writer::NoteWriter;
 use super::scrub_state::ScrubStatus;
 use super::seen_position::SeenPosition;
 use super::stall_monitor::StallMonitor;
@@ -56,6 +57,8 @@ pub struct Membership {
     pub health: Health,
     pub scrub: ScrubStatus,
     pub seen: SeenPosition,
+    /// The notes that are being written into the data directory.
+    pub note_writes: TaskTracker,
     pub workers: NodeWorkers,
     pub data_dir: Arc<Mutex<DataDir>>,
     /// Whether the data directory is formatted.
@@ -79,8 +82,12 @@ pub struct Heartbeats {
     registered: Option<u64>,
     /// Of the revoked certificates that this node knows.
     revoked_position: u64,
-    /// What the last heartbeats said about the founding of the cluster.
+    /// The cluster and its founding, as the data directory has them or is about to. A note that hangs holds that directory's lock.
+    joined: Option<ClusterId>,
     founding: Option<RealmId>,
+    /// What the last heartbeats said about the founding of the cluster.
+    heard_founding: Option<RealmId>,
+    notes: NoteWriter,
     backing: Option<device::Backing>,
     usage: Usage,
     disk_state: DiskState,
@@ -95,15 +102,24 @@ pub struct Heartbeats {
 
 impl Heartbeats {
     pub fn new(membership: Membership) -> Self {
-        let path = membership.data_dir.lock().expect("no panic while the identity is held").path().to_owned();
+        let dir = membership.data_dir.lock().expect("no panic while the identity is held");
+        let (path, joined, founding) = (dir.path().to_owned(), dir.identity().cluster, dir.founding());
+        drop(dir);
         Self {
+            notes: NoteWriter::new(
+                membership.data_dir.clone(),
+                membership.pool.clone(),
+                membership.note_writes.clone(),
+            ),
             stall_monitor: StallMonitor::new(membership.node.stalls.clone(), &path),
             membership,
             failures_in_a_row: 0,
             registered: None,
             revoked_position: 0,
             backing: None,
-            founding: None,
+            joined,
+            founding,
+            heard_founding: None,
             usage: Usage::default(),
             disk_state: DiskState::Unspecified,
             interval: Duration::from_millis(NODE_HEARTBEAT_MS),
@@ -218,10 +234,6 @@ impl Heartbeats {
 
     async fn register(&mut self, address: &str) -> Result<Duration, DfsError> {
         let Membership { node, peers, data_dir, advertise, domain, .. } = &self.membership;
-        let (joined, founding) = {
-            let dir = data_dir.lock().expect("no panic while the identity is held");
-            (dir.identity().cluster, dir.founding())
-        };
         // Once, because the pool's threads may all wait for a sick disk when a new leader wants a registration.
         if self.backing.is_none() {
             let path = data_dir.lock().expect("no panic while the identity is held").path().to_owned();
@@ -242,8 +254,8 @@ impl Heartbeats {
             capacity,
             used: self.usage.used,
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            cluster_id: joined.map(ClusterId::to_vec).unwrap_or_default().into(),
-            founding_id: founding.map(RealmId::to_vec).unwrap_or_default().into(),
+            cluster_id: self.joined.map(ClusterId::to_vec).unwrap_or_default().into(),
+            founding_id: self.founding.map(RealmId::to_vec).unwrap_or_default().into(),
             empty_directory: None,
             seen_position: self.membership.seen.highest().0,
             seen_term: node.term(),
@@ -268,17 +280,22 @@ impl Heartbeats {
         })?;
         // A metadata server of an older release does not say it.
         let founding = RealmId::from_slice(&answer.founding_id).ok();
-        let dir = data_dir.clone();
-        let join = move || {
-            let mut dir = dir.lock().expect("no panic while the identity is held");
-            dir.join(cluster)?;
-            // A full or read-only disk is no reason not to serve what is on it.
-            if let Some(Err(error)) = founding.map(|founding| dir.note_founding(founding)) {
-                tracing::warn!(error = %error.message, "the founding of the cluster was not noted");
-            }
-            Ok::<(), DfsError>(())
-        };
-        self.membership.pool.run(join).await?;
+        // A new node takes no chunk before its disk has answered, however long that takes.
+        if self.joined != Some(cluster) {
+            let dir = data_dir.clone();
+            let join = move || {
+                let mut dir = dir.lock().expect("no panic while the identity is held");
+                dir.join(cluster)?;
+                // If this fails, it is tried again below, and logged.
+                _ = founding.map(|founding| dir.note_founding(founding));
+                Ok::<(), DfsError>(())
+            };
+            self.membership.pool.run(join).await?;
+            self.joined = Some(cluster);
+        }
+        if let Some(founding) = founding {
+            self.note_founding(founding).await;
+        }
         self.learn_revoked(answer.revoked).await?;
 
         let node = &self.membership.node;
@@ -337,7 +354,12 @@ impl Heartbeats {
         self.membership.workers.follow(answer.paused_workers);
         self.learn_revoked(answer.revoked).await?;
         self.learn_members(answer.members).await;
-        self.learn_founding(&answer.founding_id).await;
+        // Empty as long as there is no bucket.
+        if let Ok(founding) = RealmId::from_slice(&answer.founding_id)
+            && self.heard_founding.replace(founding) != Some(founding)
+        {
+            self.note_founding(founding).await;
+        }
         // A cluster without a bucket may be made again, with positions of its own.
         if !answer.founding_id.is_empty() {
             self.membership.seen.raise(Position(answer.position), Position(answer.idle_since)).await;
@@ -365,12 +387,9 @@ impl Heartbeats {
         let all = all.collect::<Result<BTreeSet<_>, _>>()?;
         self.membership.tls.revoke(all.clone());
         self.revoked_position = answer.position;
-        let dir = self.membership.data_dir.clone();
-        let note = move || revoked::note(&dir.lock().expect("no panic while the identity is held"), &all);
-        // A full or read-only disk is no reason not to serve what is on it.
-        if let Err(error) = self.membership.pool.run(note).await {
-            tracing::warn!(error = %error.message, "the revoked certificates were not noted");
-        }
+        self.notes
+            .write("the revoked certificates were not noted", move |dir| revoked::note(dir, &all))
+            .await;
         Ok(())
     }
 
@@ -378,30 +397,16 @@ impl Heartbeats {
     async fn learn_members(&mut self, members: Vec<String>) {
         let Some(members) = self.membership.metadata.learn(members) else { return };
         tracing::info!(?members, "these are the metadata servers now");
-        let dir = self.membership.data_dir.clone();
-        let note = move || {
-            metadata_servers::note(&dir.lock().expect("no panic while the identity is held"), &members)
-        };
-        // A full or read-only disk is no reason not to serve what is on it.
-        if let Err(error) = self.membership.pool.run(note).await {
-            tracing::warn!(error = %error.message, "the addresses of the metadata servers were not noted");
-        }
+        let note = move |dir: &mut DataDir| metadata_servers::note(dir, &members);
+        self.notes.write("the addresses of the metadata servers were not noted", note).await;
     }
 
     /// Notes the founding of the cluster, if that is not noted yet. Without the note, the node would join a second cluster
     /// under the same id, and that would delete the chunks of the first one.
-    async fn learn_founding(&mut self, founding: &[u8]) {
-        // Empty as long as there is no bucket.
-        let Ok(founding) = RealmId::from_slice(founding) else { return };
-        if self.founding.replace(founding) == Some(founding) {
-            return;
-        }
-        let dir = self.membership.data_dir.clone();
-        let note = move || dir.lock().expect("no panic while the identity is held").note_founding(founding);
-        // A full or read-only disk is no reason not to serve what is on it.
-        if let Err(error) = self.membership.pool.run(note).await {
-            tracing::warn!(error = %error.message, "the founding of the cluster was not noted");
-        }
+    async fn note_founding(&mut self, founding: RealmId) {
+        let founding = *self.founding.get_or_insert(founding);
+        let note = move |dir: &mut DataDir| dir.note_founding(founding);
+        self.notes.write("the founding of the cluster was not noted", note).await;
     }
 
     async fn look_at_usage(&mut self) {

@@ -8,6 +8,7 @@ pub mod faults;
 pub mod heartbeat;
 pub mod identity;
 pub mod metadata_servers;
+mod note_writer;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
