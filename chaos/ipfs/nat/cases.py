@@ -118,7 +118,7 @@ def autonat_follows_the_router():
 
 
 def behind_two_nats(blocked=None, nat=hosts.KEEPS_PORTS):
-    """The bridge and Kubo, each behind a router and with a reservation at the hub. The quirks are the bridge's."""
+    """The hub, the bridge behind a router with these quirks, and a function that starts a Kubo behind another."""
     internet = Switch("internet", PUBLIC)
     hub = start_hub(internet)
     cluster = Cluster(Router("ours", "10.1.0", internet, nat).add("site"))
@@ -126,10 +126,15 @@ def behind_two_nats(blocked=None, nat=hosts.KEEPS_PORTS):
         cluster.host.drop("output", f'oifname "eth0" meta l4proto {blocked}')
     usable = [address for address in hub.addresses() if f"/{blocked}/" not in address]
     cluster.start_bridge(bootstrap=",".join(usable), relays=",".join(usable))
+    return hub, cluster, lambda number: kubo_behind_nat(number, internet, hub, usable[:1])
+
+
+def kubo_behind_nat(number, internet, hub, relays):
+    """It has a router of its own, and a reservation at the hub."""
     # Kubo punches only with transports on which a peer has seen it. It takes two addresses for two relays.
-    settings = {"Bootstrap": usable[:1], "Swarm.RelayClient.StaticRelays": usable[:1]}
+    settings = {"Bootstrap": relays, "Swarm.RelayClient.StaticRelays": relays}
     settings["Internal.Libp2pForceReachability"] = "private"
-    kubo = Kubo(Router("theirs", "10.2.0", internet).add("kubo"), settings)
+    kubo = Kubo(Router(f"theirs{number}", f"10.2.{number}", internet).add(f"kubo{number}"), settings)
 
     def is_seen_at_its_port():
         """Kubo sometimes dials its relay before it listens. Then it never learns its address, and punches no holes."""
@@ -142,7 +147,7 @@ def behind_two_nats(blocked=None, nat=hosts.KEEPS_PORTS):
 
     until("Kubo to dial from its port", is_seen_at_its_port, 180)
     wait("Kubo's reservation", lambda: any("p2p-circuit" in one for one in kubo.identify(kubo.id)["Addresses"]))
-    return hub, cluster, kubo
+    return kubo
 
 
 def assert_punched(cluster, kubo, transport):
@@ -159,7 +164,8 @@ def assert_punched(cluster, kubo, transport):
 
 def punch_both_ways(transport, **quirks):
     """Each side knows only the CID, and comes through the relay."""
-    hub, cluster, kubo = behind_two_nats(**quirks)
+    hub, cluster, start_kubo = behind_two_nats(**quirks)
+    kubo = start_kubo(1)
     ours, theirs = content("ours", SIZE), content("theirs", SIZE)
     cid = cluster.publish("ours", ours)
     kubo.find(cid, cluster.id)
@@ -167,8 +173,8 @@ def punch_both_ways(transport, **quirks):
     assert_punched(cluster, kubo, transport)
     assert not serves_dht(hub, cluster)
 
-    kubo.run("swarm", "disconnect", f"/p2p/{cluster.id}")
-    wait("the connection to end", lambda: not cluster.peer(kubo.id))
+    # The hole to the first Kubo stays open after a disconnect, so a connection to that one may need no punch.
+    kubo = start_kubo(2)
     cid = kubo.add(theirs)
     kubo.run("routing", "provide", cid)
     assert cluster.get(cid) == theirs
@@ -189,7 +195,8 @@ def punch_mapped_port():
 
 def symmetric_nat_stays_relayed():
     """No hole can be punched, and the operator sees that. The reservation returns after a restart of the relay."""
-    hub, cluster, kubo = behind_two_nats(nat=hosts.SYMMETRIC)
+    hub, cluster, start_kubo = behind_two_nats(nat=hosts.SYMMETRIC)
+    kubo = start_kubo(1)
     wait("the reservation", lambda: cluster.metric("relay_reservations") == 1)
     kubo.run("swarm", "connect", f"{hub.addresses()[0]}/p2p-circuit/p2p/{cluster.id}")
     wait("the bridge to give up", lambda: cluster.metric("hole_punches_total", "failure") >= 1)
