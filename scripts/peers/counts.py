@@ -33,6 +33,8 @@ WARM_UP_REQUESTS = 5
 # For what follows the last response, such as the third copy.
 SETTLE_SECONDS = 0.2
 CHECK_REQUESTS, CHECK_TURNS = 40, 5
+# After a late answer the gateway asks a follower, which forwards. It returns to the leader within a minute.
+DETOUR_SECONDS = 75
 COLUMNS = (*LIMITED, meters.KIB, meters.SYSTEM_CALLS, meters.WAKE_UPS, meters.INSTRUCTIONS, meters.CPU)
 # Beside the counts, for one request: its time, and with this prefix each count before the subtraction.
 SECONDS, RAW = "seconds", "raw "
@@ -168,8 +170,8 @@ def violations(turns: list[Figures]) -> list[str]:
 def check(programs: Path, cluster: Path, library: Path) -> None:
     """A turn in which a request fails, as during an election, is taken again."""
     turns: list[Figures] = []
-    failures = 0
-    while len(turns) < CHECK_TURNS and violations(turns):
+    failures, detour_end = 0, time.monotonic() + DETOUR_SECONDS
+    while violations(turns) and (len(turns) < CHECK_TURNS or time.monotonic() < detour_end):
         try:
             subject = cluster_subject(programs, cluster, library.parent, sum_roles=True)
             turns.append(take_turn(subject, CHECK_REQUESTS, []))
