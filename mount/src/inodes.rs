@@ -65,23 +65,35 @@ impl Inode {
         position: u64,
         options: &MountOptions,
     ) {
-        let attr = Attr::of_file(object, options);
         self.seen_at = if object.version == self.version { self.seen_at.max(position) } else { position };
         if object.version != self.version {
             let is_same =
                 state.base().is_some_and(|base| base.size == object.size && lineage::extends(object, base));
             self.has_stale_pages |= !is_same;
-            (self.attr, self.file_id, self.version) = (attr, object.file_id.clone(), object.version);
+            self.attr = Attr::of_file(object, options);
+            (self.file_id, self.version) = (object.file_id.clone(), object.version);
             state.replace_base(Arc::clone(object));
-        } else if position >= self.position
-            && attr.kind == self.attr.kind
-            && attr.differs_from(&self.attr)
-            && !state.has_unsent_attributes()
-        {
+        } else if position >= self.position {
+            self.take_attributes(state, object, options);
+        }
+        (self.position, self.is_outdated) = (self.position.max(position).max(object.version), false);
+    }
+
+    /// Takes those that its version has now. Returns whether they were others.
+    pub fn take_attributes(
+        &mut self,
+        state: &mut FileState,
+        object: &Object,
+        options: &MountOptions,
+    ) -> bool {
+        let attr = Attr::of_file(object, options);
+        let is_news =
+            attr.kind == self.attr.kind && attr.differs_from(&self.attr) && !state.has_unsent_attributes();
+        if is_news {
             self.attr = Attr { ctime_ns: now_ns(), ..attr };
             state.replace_metadata(object);
         }
-        (self.position, self.is_outdated) = (self.position.max(position).max(object.version), false);
+        is_news
     }
 }
 

@@ -205,7 +205,8 @@ impl FileSystem {
         }
     }
 
-    /// Takes a version in place, unless that would change bytes under a handle and `is_forced` is false.
+    /// Takes a version in place, unless that would change bytes under a handle and `is_forced` is false. The caller has read it
+    /// under the lock of `state`, so it is newer than all that the inode has, however far `position` lags.
     pub(super) fn update(
         &self,
         number: u64,
@@ -224,12 +225,13 @@ impl FileSystem {
             return Ok(false);
         }
         let (path, is_outdated) = (inode.path.clone(), inode.is_outdated);
+        let has_other_attributes = is_same && inode.take_attributes(state, object, &self.options);
         inode.update(state, object, position, &self.options);
         // The feed may have told of a later change meanwhile.
         inode.is_outdated = is_outdated;
         // Tags change without a new version.
         (state.base, state.pin) = (Some(Arc::clone(object)), Some(Arc::clone(content)));
-        if !is_same {
+        if !is_same || has_other_attributes {
             tree.record(&path, Node::File(Arc::clone(object)), position.max(object.version));
         }
         Ok(true)

@@ -66,6 +66,37 @@ async fn a_chmod_from_elsewhere_survives_a_commit_whose_response_is_lost() {
     assert_eq!((model.keys().len(), one.fs.lookup(ROOT, "f").await.unwrap().attr.mode), (1, 0o600));
 }
 
+/// A mount that had found a version before its feed did ignored that version's new mode, and its next commit undid the `chmod`.
+#[tokio::test]
+async fn a_chmod_from_elsewhere_is_seen_at_an_open_while_the_feed_lags() {
+    const GROUP_READS: AttrChange = AttrChange { mode: Some(0o640), ..CHMOD };
+    for (call, mode) in [("truncate", 0o600), ("write", 0o600), ("chmod", 0o640)] {
+        let (model, lagging) = site(&["f"]).await;
+        let other = Mounted::new(&model).await;
+        let (ours, theirs) = (lagging.find("f").await.unwrap(), other.find("f").await.unwrap());
+        other.fs.setattr(theirs, 0, GROUP_READS).await.unwrap();
+        lagging.follow();
+        let file = other.open("f", Access::Write).await.unwrap();
+        other.write(file, 0, b"new").await;
+        other.close(file).await.unwrap();
+        assert_eq!(lagging.fs.lookup(ROOT, "f").await.unwrap().attr.size, 3);
+        other.fs.setattr(theirs, 0, CHMOD).await.unwrap();
+        if call == "truncate" {
+            lagging.fs.setattr(ours, 0, AttrChange { size: Some(1), ..AttrChange::default() }).await.unwrap();
+        } else {
+            let file = lagging.open("f", Access::Write).await.unwrap();
+            if call == "write" {
+                lagging.write(file, 0, b"N").await;
+            }
+            lagging.close(file).await.unwrap();
+        }
+        if call == "chmod" {
+            lagging.fs.setattr(lagging.find("f").await.unwrap(), 0, GROUP_READS).await.unwrap();
+        }
+        assert_eq!(Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().attr.mode, mode, "{call}");
+    }
+}
+
 #[tokio::test]
 async fn a_save_as_by_rsync_makes_one_version_with_content_and_keeps_the_labels() {
     let (model, mount) = site(&["page", "other"]).await;
