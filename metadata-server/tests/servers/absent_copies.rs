@@ -1,10 +1,13 @@
 //! A node lacks so many copies that the loss waits for an operator. They stay listed, do not count, and are repaired.
 
+use std::sync::Arc;
+
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, NodeId};
+use tokio::sync::Barrier;
 
-use crate::support::uploads::{Stored, begin, commit, data_on, page, plan, stored_file};
-use crate::support::{TestServer, code, eventually};
+use crate::support::uploads::{Stored, begin, by_path, commit, data_on, page, plan, stored_file};
+use crate::support::{TestServer, code, eventually, mutation};
 
 const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 
@@ -88,5 +91,44 @@ async fn an_open_upload_does_not_commit_on_held_copies() {
     each_has(&server, &files, |copies| (copies.present, copies.locations.len()) == (0, 3)).await;
     let size = files[0].chunk.plain.len() as u64;
     assert_eq!(code(admin.commit_upload(commit(&upload, size)).await), ErrorCode::ChunksMissing);
+    server.stop().await;
+}
+
+/// Chunks that were purged while the leader waited for an inventory counted as absent, and it advised `confirm-loss`.
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_that_are_purged_during_an_inventory_are_no_loss() {
+    let mut server = TestServer::start_with(|settings| {
+        (settings.inventory_interval_ms, settings.trash_period_ms) = (Some(50), Some(100));
+    })
+    .await;
+    let mut admin = data_on(&mut server, &NODES[..3]).await;
+    let paths = ["/data/a", "/data/b", "/data/c"];
+    for path in paths {
+        stored_file(&server, path, path.as_bytes(), &NODES[..3]).await;
+    }
+    let hold_next = || {
+        let barrier = Arc::new(Barrier::new(2));
+        *server.fleet.held_inventory.lock().unwrap() = Some((name("n2"), Arc::clone(&barrier)));
+        barrier
+    };
+    let during = hold_next();
+    during.wait().await;
+    for path in paths {
+        let file = by_path(path);
+        let purge = v1::DeleteRequest { mutation: mutation(), file, purge: true, ..Default::default() };
+        admin.delete(purge).await.unwrap();
+    }
+    eventually("the node has deleted them", || async {
+        server.fleet.nodes.lock().unwrap()[&name("n2")].chunks.is_empty().then_some(())
+    })
+    .await;
+    // The next walk would clear the alarm.
+    let next = hold_next();
+    during.wait().await;
+    next.wait().await;
+    let request = v1::GetNodeRequest { node_id: "n2".into(), only_here_after: None };
+    let info = admin.get_node(request).await.unwrap().into_inner();
+    next.wait().await;
+    assert_eq!((info.absence_held, info.absent_chunks), (false, 0));
     server.stop().await;
 }

@@ -165,8 +165,8 @@ pub use usage::{
 };
 pub use work::{
     Deficit, DeficitClasses, PendingPurge, check_listed, chunks_of_node, deficit_classes, deficits_by_copies,
-    deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_at, lost_page,
-    oldest_request, pending_purges, trash_due,
+    deficits_page, dropping_head, expired_uploads, expired_versions, has_lost_chunks, listed_among,
+    listed_at, lost_page, oldest_request, pending_purges, trash_due,
 };
 
 /// Look-ups without authorization, for what the cluster does for itself: workers of the leader, keys, and rows that an

@@ -167,6 +167,15 @@ pub fn listed_at(
         .collect()
 }
 
+/// Those of these chunks that are on an incarnation's list.
+pub fn listed_among(kv: &dyn KvRead, number: u32, keys: &[ChunkKey]) -> Result<Vec<ChunkKey>, DfsError> {
+    let mut listed = Vec::new();
+    for key in keys {
+        listed.extend(rows::exists::<NodeChunks>(kv, &(number, *key))?.then_some(*key));
+    }
+    Ok(listed)
+}
+
 /// Reads the rows of these chunks of an incarnation's list, and the rows that they refer to.
 ///
 /// # Errors

@@ -151,9 +151,15 @@ pub(super) async fn page(
 
     let (after, number, is_counting) = (walk.after, at.row.incarnation_number, walk.stage == Stage::Counting);
     let lot = u128::from_le_bytes(manager.draw16()) as usize;
+    let later = manager.view()?;
     let comparing = manager.scan("comparing inventories", move || {
         let began = Instant::now();
-        let (mut compared, listed) = compared(&view, number, after, rows, &answer)?;
+        let (mut compared, mut listed) = compared(&view, number, after, rows, &answer)?;
+        // A copy that left the list while the node was asked may have been deleted on the leader's order.
+        let absent = query::listed_among(&later, number, &compared.absent)?;
+        let is_among = |keys: &[ChunkKey], copy: &ListedCopy| keys.binary_search(&copy.key).is_ok();
+        listed.retain(|copy| !is_among(&compared.absent, copy) || is_among(&absent, copy));
+        compared.absent = absent;
         check_rows(&view, number, &listed, &compared.absent, lot)?;
         compared.orphans.retain(|_| is_counting);
         let suspects = (may_be_shards(&view, &compared.orphans)?, referenced(&view, &compared.orphans)?);

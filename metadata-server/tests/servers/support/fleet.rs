@@ -37,6 +37,7 @@ pub struct Fleet {
     pub verifications: Mutex<Vec<NodeId>>,
     /// The next question of this kind to this node waits twice: so a test knows that it has come, and says when it goes on.
     pub held_touch: Mutex<Option<(NodeId, Arc<Barrier>)>>,
+    pub held_inventory: Mutex<Option<(NodeId, Arc<Barrier>)>>,
     /// Nodes whose disk takes no writes: they answer probes, and refuse copies and touches.
     pub read_only: Mutex<BTreeSet<NodeId>>,
     /// Copies whose bytes are wrong, which only a probe that reads them notices.
@@ -77,6 +78,14 @@ fn unknown() -> DfsError {
 async fn wait_for_others(barrier: &Mutex<Option<Arc<Barrier>>>) {
     let barrier = barrier.lock().unwrap().clone();
     if let Some(barrier) = barrier {
+        barrier.wait().await;
+    }
+}
+
+async fn wait_if_held(held: &Mutex<Option<(NodeId, Arc<Barrier>)>>, node: &NodeId) {
+    let held = held.lock().unwrap().take_if(|(held, _)| held == node);
+    if let Some((_, barrier)) = held {
+        barrier.wait().await;
         barrier.wait().await;
     }
 }
@@ -322,11 +331,7 @@ impl NodeControl for Fleet {
         request: v1::TouchRequest,
         _: Duration,
     ) -> Result<v1::TouchResponse, DfsError> {
-        let held = self.held_touch.lock().unwrap().take_if(|(held, _)| *held == node.node);
-        if let Some((_, barrier)) = held {
-            barrier.wait().await;
-            barrier.wait().await;
-        }
+        wait_if_held(&self.held_touch, &node.node).await;
         self.touches.lock().unwrap().push(node.node.clone());
         if self.unreachable.lock().unwrap().contains(&node.node) {
             return Err(DfsError::new(ErrorCode::Unavailable, "connection refused"));
@@ -359,6 +364,7 @@ impl NodeControl for Fleet {
         if silent || self.unreachable.lock().unwrap().contains(&node.node) {
             return Err(DfsError::new(ErrorCode::Unavailable, "connection refused"));
         }
+        wait_if_held(&self.held_inventory, &node.node).await;
         wait_for_others(&self.inventories_together).await;
         *self.inventories.lock().unwrap() += 1;
         let nodes = self.nodes.lock().unwrap();
