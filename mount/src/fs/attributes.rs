@@ -115,6 +115,7 @@ impl FileSystem {
                 tree.cache.touch(&path, None);
             }
         }
+        state.has_own_access |= state.draft.is_some() && change.mode.or(change.uid).or(change.gid).is_some();
         // So that `touch` returns after the commit.
         state.is_due |= state.draft.is_some() && new != old && change.size.is_none();
         let truncates_by_path = handle == 0 && change.size.is_some() && !state.is_unfinished();

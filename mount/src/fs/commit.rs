@@ -97,7 +97,7 @@ impl FileSystem {
     /// Removes the draft.
     pub(super) fn discard(&self, number: u64, state: &mut FileState) {
         (state.stream, state.is_random, state.is_due) = (None, false, false);
-        (state.is_in_doubt, state.partial_key) = (false, None);
+        (state.is_in_doubt, state.has_own_access, state.partial_key) = (false, false, None);
         state
             .writers
             .values_mut()

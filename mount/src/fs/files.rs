@@ -54,6 +54,8 @@ pub(crate) struct FileState {
     pub(super) is_temporary: bool,
     /// The attributes that the cluster has, while newer ones wait for a rename.
     pub(super) stored_attr: Option<Attr>,
+    /// A call has named the mode, owner or group of the draft, perhaps as it was.
+    pub(super) has_own_access: bool,
     /// It is a copy with the type and the tags of its source.
     pub(super) has_source_labels: bool,
     /// A commit of the draft may have been applied without a response.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{LONG, Model, Mounted, NEW, Open};
 use crate::fs::{Access, AttrChange, NewNode};
 use crate::inodes::ROOT;
-use crate::store::Labels;
+use crate::store::{Labels, LockMode};
 
 const CHMOD: AttrChange = AttrChange { mode: Some(0o600), uid: None, gid: None, size: None, mtime_ns: None };
 const TOUCH: AttrChange = AttrChange { mode: None, mtime_ns: Some(7_000_000_000), ..CHMOD };
@@ -94,6 +94,26 @@ async fn a_chmod_from_elsewhere_is_seen_at_an_open_while_the_feed_lags() {
             lagging.fs.setattr(lagging.find("f").await.unwrap(), 0, GROUP_READS).await.unwrap();
         }
         assert_eq!(Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().attr.mode, mode, "{call}");
+    }
+}
+
+/// The file took the holder's version without its mode, so the commit wrote the old mode back. The writer's own
+/// `chmod` wins, also one to the mode that it had.
+#[tokio::test]
+async fn a_chmod_by_the_holder_of_a_lock_survives_a_writer_that_truncated_and_waited() {
+    for (own, mode) in [(None, 0o600), (Some(0o640), 0o640), (Some(0o644), 0o644)] {
+        let (model, waiter) = site(&["f"]).await;
+        let holder = Mounted::new(&model).await;
+        let (held, file) = (holder.hold("f").await, waiter.open("f", Access::Truncate).await.unwrap());
+        waiter.fs.setattr(file.0, file.1, AttrChange { mode: own, ..CHMOD }).await.unwrap();
+        holder.write(held, 0, b"one").await;
+        holder.fs.setattr(held.0, held.1, CHMOD).await.unwrap();
+        holder.close(held).await.unwrap();
+        waiter.flock(file, LockMode::Exclusive).await.unwrap();
+        waiter.write(file, 0, b"two").await;
+        waiter.close(file).await.unwrap();
+        assert_eq!((model.keys().len(), model.content("f")), (1, b"two".to_vec()));
+        assert_eq!(Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().attr.mode, mode);
     }
 }
 

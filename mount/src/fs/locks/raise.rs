@@ -9,7 +9,8 @@ use futures::TryFutureExt as _;
 
 use super::calls::TAKEN;
 use super::{ClusterLock, GUARDED_SUFFIXES, Reach, Turn};
-use crate::draft::Draft;
+use crate::attr::{Attr, Kind};
+use crate::draft::{Draft, Record};
 use crate::error::{Errno, Result, is_revoked, is_transient, of_spool, revoked};
 use crate::fs::commit::Patience;
 use crate::fs::{FileState, FileSystem, Tree};
@@ -214,6 +215,7 @@ impl FileSystem {
     /// A program creates or truncates a file as it opens it, and then waits for the lock. That is no race with the holder.
     fn rebase_empty_draft(&self, number: u64, state: &mut FileState, current: &Arc<Object>) -> Result<()> {
         let truncates = state.base().is_some_and(|base| base.size > 0);
+        let has_own_access = state.has_own_access || state.has_unsent_attributes();
         let Some(draft) = state.draft.as_mut().filter(|draft| {
             draft.journal.size == 0
                 && !draft.journal.is_closed()
@@ -226,11 +228,18 @@ impl FileSystem {
             return Ok(());
         }
         let key = draft.journal.key.clone();
+        let (mut attr, theirs) = (self.attr(number)?, Attr::of_file(current, &self.options));
+        // Otherwise the commit would undo the holder's `chmod`. A link's mode would open the file to all.
+        if !has_own_access && theirs.kind == Kind::File && !attr.has_access_of(&theirs) {
+            (attr.mode, attr.uid, attr.gid) = (theirs.mode, theirs.uid, theirs.gid);
+            let (base, labels) = (draft.journal.base.clone(), attr.label(&current.labels));
+            draft.note(Record::Inherit { base, bytes: 0, labels }).map_err(of_spool)?;
+        }
         draft.retarget(&key, current.version).map_err(of_spool)?;
         state.replace_base(Arc::clone(current));
         let mut tree = self.tree();
         let inode = tree.inodes.get(number)?;
-        (inode.file_id, inode.version) = (current.file_id.clone(), current.version);
+        (inode.attr, inode.file_id, inode.version) = (attr, current.file_id.clone(), current.version);
         Ok(())
     }
 
