@@ -47,6 +47,7 @@ impl ReplicaManager {
         let pace = copying::Pace::new(timing.repair_bytes_per_second);
         let mover = || moving::Mover::new(manager(), timing, term, pace.clone());
         let (surplus, crowded) = (MarkedRanges::default(), MarkedRanges::default());
+        let moving = trim::MovingChunks::default();
         macro_rules! start {
             ($name:expr, $work:expr) => {
                 self.start_worker(workers, $name, $work)
@@ -64,9 +65,9 @@ impl ReplicaManager {
         start!("recode", recode::Recode::new(manager(), timing, term, pace.clone()));
         start!(STRAY_SHARDS_WORKER, stray_shards::StrayShardCheck::new(manager(), timing, term));
         start!("domain-balance", domain_balance::DomainBalance::new(mover(), crowded.clone()));
-        start!(query::REBALANCE_WORKER, rebalance::Rebalance::new(mover()));
+        start!(query::REBALANCE_WORKER, rebalance::Rebalance::new(mover(), moving.clone()));
         start!("lost-chunks", lost_chunks::LostChunks::new(manager(), timing, term));
-        start!("trim", trim::Trim::new(manager(), timing, surplus.clone()));
+        start!("trim", trim::Trim::new(manager(), timing, surplus.clone(), moving));
         start!("convert", convert::Convert::new(manager(), timing));
         start!("tickets", tickets::Tickets::new(manager(), timing, term));
         start!("inventory", inventory::Inventory::new(manager(), timing));

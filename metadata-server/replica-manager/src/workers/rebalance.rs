@@ -18,7 +18,7 @@ use metadata_core::rows::ChunkKey;
 use tokio::time::Instant;
 
 use super::moving::{Mover, UNPACED};
-use super::trim::{shed, slow_pause};
+use super::trim::{MovingChunks, shed, slow_pause};
 use crate::node_registry::registry::NodeRegistry;
 use crate::{NodeTable, View};
 
@@ -33,6 +33,7 @@ const MAX_TRIM_TRIES: u32 = 30;
 
 pub struct Rebalance {
     mover: Mover,
+    moving: MovingChunks,
     pass: Pass,
     /// Of the schedule, when the pass began.
     generation: u64,
@@ -42,8 +43,8 @@ pub struct Rebalance {
 }
 
 impl Rebalance {
-    pub fn new(mover: Mover) -> Self {
-        Self { mover, pass: Pass::default(), generation: 0, untrimmed: Vec::new(), trim_tries: 0 }
+    pub(super) fn new(mover: Mover, moving: MovingChunks) -> Self {
+        Self { mover, moving, pass: Pass::default(), generation: 0, untrimmed: Vec::new(), trim_tries: 0 }
     }
 
     /// Whether repair or a drain needs the nodes. Deficits that repair can do nothing about do not count: they may wait for
@@ -178,6 +179,9 @@ impl Work for Rebalance {
         if round.moves.is_empty() {
             return Ok(slow_pause(timing, looked));
         }
-        Ok(if self.carry_out(&table, round.moves).await? { Next::Now } else { backoff })
+        *self.moving.lock() = round.moves.iter().map(|one| one.order.chunk).collect();
+        let carried_out = self.carry_out(&table, round.moves).await;
+        self.moving.lock().clear();
+        Ok(if carried_out? { Next::Now } else { backoff })
     }
 }

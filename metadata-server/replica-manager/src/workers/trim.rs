@@ -5,8 +5,8 @@
 //! The copies on a node that is only down stay in the state. The node may come back, and its copies may turn out to be
 //! the last ones. An operator who gives a node up drains it.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use background_work::{Next, Work};
@@ -27,12 +27,24 @@ use crate::{NodeTable, ReplicaManager, Timing};
 /// Chunks looked at in one unit.
 const ROUND: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
+/// The chunks of the round that `rebalance.rs` is carrying out. Its plan says which copies go. If [`Trim`] chose others for a
+/// part of them, some nodes would end below their shares, and more chunks would have to move. All clones share the set.
+#[derive(Clone, Default)]
+pub(super) struct MovingChunks(Arc<Mutex<BTreeSet<ChunkKey>>>);
+
+impl MovingChunks {
+    pub fn lock(&self) -> MutexGuard<'_, BTreeSet<ChunkKey>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
 /// Takes off the surplus copies that the pass over all chunks has marked (`census.rs`). Walks over the chunks of draining nodes
 /// until they have none.
 pub struct Trim {
     manager: Arc<ReplicaManager>,
     timing: Timing,
     surplus: MarkedRanges,
+    moving: MovingChunks,
     /// When the next walk over a node that drains may begin.
     drains: BTreeMap<NodeId, MonotonicMillis>,
     walk: Option<DrainWalk>,
@@ -47,8 +59,13 @@ struct DrainWalk {
 }
 
 impl Trim {
-    pub(super) fn new(manager: Arc<ReplicaManager>, timing: Timing, surplus: MarkedRanges) -> Self {
-        Self { manager, timing, surplus, drains: BTreeMap::new(), walk: None }
+    pub(super) fn new(
+        manager: Arc<ReplicaManager>,
+        timing: Timing,
+        surplus: MarkedRanges,
+        moving: MovingChunks,
+    ) -> Self {
+        Self { manager, timing, surplus, moving, drains: BTreeMap::new(), walk: None }
     }
 
     /// The next node that drains and is due.
@@ -116,7 +133,8 @@ impl Trim {
         }
         let mut page = self.surplus.take_page(&view)?;
         drop(view);
-        page.retain(has_surplus);
+        // A pass that has marked a surplus is repeated, so it finds what a round leaves behind.
+        page.retain(|chunk| has_surplus(chunk) && !self.moving.lock().contains(&chunk.key));
         let keys: Vec<ChunkKey> = page.iter().map(|chunk| chunk.key).collect();
         shed_surplus(&self.manager, &keys).await.inspect_err(|_| self.surplus.mark(&page))?;
         Ok(true)
