@@ -6,7 +6,9 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, NodeId};
 use tokio::sync::Barrier;
 
-use crate::support::uploads::{Stored, begin, by_path, commit, data_on, page, plan, stored_file};
+use crate::support::uploads::{
+    Stored, begin, by_path, commit, data_on, file_of_many_chunks, page, plan, stored_file,
+};
 use crate::support::{TestServer, code, eventually, mutation};
 
 const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
@@ -37,6 +39,12 @@ async fn held(server: &TestServer, node: &str) -> v1::NodeInfo {
         Some(info.into_inner()).filter(|info| info.absence_held && info.absent_chunks == 3)
     })
     .await
+}
+
+fn hold_next_inventory(server: &TestServer) -> Arc<Barrier> {
+    let barrier = Arc::new(Barrier::new(2));
+    *server.fleet.held_inventory.lock().unwrap() = Some((name("n2"), Arc::clone(&barrier)));
+    barrier
 }
 
 async fn each_has(server: &TestServer, files: &[Stored], holds: impl Fn(&v1::ChunkLocations) -> bool) {
@@ -106,12 +114,7 @@ async fn chunks_that_are_purged_during_an_inventory_are_no_loss() {
     for path in paths {
         stored_file(&server, path, path.as_bytes(), &NODES[..3]).await;
     }
-    let hold_next = || {
-        let barrier = Arc::new(Barrier::new(2));
-        *server.fleet.held_inventory.lock().unwrap() = Some((name("n2"), Arc::clone(&barrier)));
-        barrier
-    };
-    let during = hold_next();
+    let during = hold_next_inventory(&server);
     during.wait().await;
     for path in paths {
         let file = by_path(path);
@@ -123,12 +126,39 @@ async fn chunks_that_are_purged_during_an_inventory_are_no_loss() {
     })
     .await;
     // The next walk would clear the alarm.
-    let next = hold_next();
+    let next = hold_next_inventory(&server);
     during.wait().await;
     next.wait().await;
     let request = v1::GetNodeRequest { node_id: "n2".into(), only_here_after: None };
     let info = admin.get_node(request).await.unwrap().into_inner();
     next.wait().await;
     assert_eq!((info.absence_held, info.absent_chunks), (false, 0));
+    server.stop().await;
+}
+
+/// The purged chunks counted as listed. So the loss of all others looked small, and was struck off without an operator.
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_that_are_purged_during_an_inventory_hide_no_loss() {
+    let mut server = TestServer::start_with(|settings| {
+        (settings.inventory_interval_ms, settings.trash_period_ms) = (Some(50), Some(100));
+    })
+    .await;
+    let mut admin = data_on(&mut server, &NODES[..3]).await;
+    for path in ["/data/a", "/data/b", "/data/c"] {
+        stored_file(&server, path, path.as_bytes(), &NODES[..3]).await;
+    }
+    file_of_many_chunks(&server, "/data/many", 300, &NODES[..3]).await;
+    let during = hold_next_inventory(&server);
+    during.wait().await;
+    let file = by_path("/data/many");
+    let purge = v1::DeleteRequest { mutation: mutation(), file, purge: true, ..Default::default() };
+    admin.delete(purge).await.unwrap();
+    eventually("the node has deleted them", || async {
+        (server.fleet.nodes.lock().unwrap()[&name("n2")].chunks.len() == 3).then_some(())
+    })
+    .await;
+    server.fleet.nodes.lock().unwrap().get_mut(&name("n2")).unwrap().chunks.clear();
+    during.wait().await;
+    assert_eq!(held(&server, "n2").await.chunks, 3);
     server.stop().await;
 }

@@ -159,6 +159,7 @@ pub(super) async fn page(
         let absent = query::listed_among(&later, number, &compared.absent)?;
         let is_among = |keys: &[ChunkKey], copy: &ListedCopy| keys.binary_search(&copy.key).is_ok();
         listed.retain(|copy| !is_among(&compared.absent, copy) || is_among(&absent, copy));
+        compared.listed -= (compared.absent.len() - absent.len()) as u64;
         compared.absent = absent;
         check_rows(&view, number, &listed, &compared.absent, lot)?;
         compared.orphans.retain(|_| is_counting);
