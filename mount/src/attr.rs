@@ -53,12 +53,17 @@ impl Attr {
     }
 
     pub fn of_file(object: &Object, options: &MountOptions) -> Self {
+        Self::of_file_or(object, options.file_mode)
+    }
+
+    /// `default_mode` is for an object that names none.
+    pub fn of_file_or(object: &Object, default_mode: u32) -> Self {
         // A bare "644" parses as any type.
         let is_link = object.labels.metadata.get(MODE).is_some_and(|text| {
             parse_mode(text, SYMLINK).is_some() && parse_mode(text, REGULAR_FILE).is_none()
         });
         let is_link = is_link && (1..=MAX_TARGET_BYTES).contains(&object.size);
-        Self::of(object, if is_link { Kind::Symlink } else { Kind::File }, options.file_mode)
+        Self::of(object, if is_link { Kind::Symlink } else { Kind::File }, default_mode)
     }
 
     pub fn of_marker(marker: &Object, options: &MountOptions) -> Self {

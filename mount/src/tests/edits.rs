@@ -117,6 +117,28 @@ async fn a_chmod_by_the_holder_of_a_lock_survives_a_writer_that_truncated_and_wa
     }
 }
 
+/// The writer took the default mode after a put that names none, and the mode of another file that replaced its own.
+#[tokio::test]
+async fn a_writer_that_truncated_and_waited_is_not_exposed_by_a_replacement() {
+    let labels = |entries: &[(&str, &str)]| Labels {
+        metadata: entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        ..Labels::default()
+    };
+    for (theirs, mode) in [(&[][..], 0o640), (&[("mode", "100644")], 0o640), (&[("mode", "100600")], 0o600)] {
+        let (model, _) = site(&[]).await;
+        model.put("f", b"old", &labels(&[("mode", "100640"), ("uid", "7"), ("gid", "8")]));
+        let waiter = Mounted::new(&model).await;
+        let file = waiter.open("f", Access::Truncate).await.unwrap();
+        model.put("f", b"one", &labels(theirs));
+        waiter.flock(file, LockMode::Exclusive).await.unwrap();
+        waiter.write(file, 0, b"two").await;
+        waiter.close(file).await.unwrap();
+        assert_eq!((model.keys().len(), model.content("f")), (1, b"two".to_vec()));
+        let attr = Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().attr;
+        assert_eq!((attr.mode, attr.uid, attr.gid), (mode, Some(7), Some(8)), "{theirs:?}");
+    }
+}
+
 #[tokio::test]
 async fn a_save_as_by_rsync_makes_one_version_with_content_and_keeps_the_labels() {
     let (model, mount) = site(&["page", "other"]).await;

@@ -228,7 +228,12 @@ impl FileSystem {
             return Ok(());
         }
         let key = draft.journal.key.clone();
-        let (mut attr, theirs) = (self.attr(number)?, Attr::of_file(current, &self.options));
+        let mut attr = self.attr(number)?;
+        // What the current version does not name stays as it is.
+        let mut theirs = Attr::of_file_or(current, attr.mode);
+        (theirs.uid, theirs.gid) = (theirs.uid.or(attr.uid), theirs.gid.or(attr.gid));
+        // A file that was renamed over this one has its id, and looks like a `chmod`. So the mode only loses bits.
+        theirs.mode &= attr.mode;
         // Otherwise the commit would undo the holder's `chmod`. A link's mode would open the file to all.
         if !has_own_access && theirs.kind == Kind::File && !attr.has_access_of(&theirs) {
             (attr.mode, attr.uid, attr.gid) = (theirs.mode, theirs.uid, theirs.gid);
