@@ -38,7 +38,8 @@ def write_forever(folder, writer):
             path.with_suffix(".new").rename(path)
         else:
             path.write_bytes(content)
-        print(name, flush=True)
+        # The writers share one list. An unbuffered `print` would write the newline apart from the name.
+        os.write(sys.stdout.fileno(), f"{name}\n".encode())
 
 
 class Load:
