@@ -32,8 +32,10 @@ exec 9>"$out.lock"
 flock 9
 if [ -f "$out/librocksdb.a" ]; then echo "$out"; exit 0; fi
 
+# On x86-64, RocksDB uses every instruction that these flags allow, and never asks the processor. So they must allow no more than
+# crates/server-kit/src/processor.rs checks. On arm64 it asks before it uses CRC32 or PMULL, which a Raspberry Pi 4 lacks.
 case $arch in
-  x86_64) simd="-march=x86-64 -msse4.1 -msse4.2 -mpclmul" ;;
+  x86_64) simd="-march=x86-64-v2" ;;
   aarch64) simd="-march=armv8-a+crc+aes+crypto" ;;
   *) simd="" ;;
 esac

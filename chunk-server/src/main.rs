@@ -8,6 +8,8 @@ use server_kit::allocations::CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator<System> = CountingAllocator(System);
 
+server_kit::require_processor!();
+
 fn main() -> ExitCode {
     server_kit::build::declare(option_env!("DFS_BUILD_COMMIT"));
     chunk_server::program::run()

@@ -9,6 +9,8 @@ use server_kit::allocations::CountingAllocator;
 #[global_allocator]
 static ALLOCATOR: CountingAllocator<mimalloc::MiMalloc> = CountingAllocator(mimalloc::MiMalloc);
 
+server_kit::require_processor!();
+
 fn main() -> ExitCode {
     server_kit::build::declare(option_env!("DFS_BUILD_COMMIT"));
     metadata_server::program::run()

@@ -5,6 +5,7 @@
 //! - `authorization.rs`: only `authz` reads the scope of a ticket;
 //! - `build_jobs.rs`: the scripts start no more compilers than fit into memory;
 //! - `pgo.rs`: a build with PGO trains again when its profile is stale;
+//! - `processor.rs`: RocksDB is compiled for the oldest processor that the manual names;
 //! - `aws_commands.rs`: commands of the AWS CLI that users copy name their endpoint;
 //! - `documents.rs`: what the documents name and link to exists;
 //! - `limits.rs`: the page of overload limits has the values of the code. Its template is `src/limits.md`;

@@ -29,6 +29,7 @@ pub mod observe;
 pub mod preflight;
 pub mod probe;
 pub mod problem;
+pub mod processor;
 pub mod program;
 pub mod program_file;
 pub mod request_id;

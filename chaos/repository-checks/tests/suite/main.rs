@@ -12,3 +12,4 @@ mod layers;
 mod limits;
 mod linked;
 mod pgo;
+mod processor;
