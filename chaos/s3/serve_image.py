@@ -27,10 +27,10 @@ CLIENTS = {
 }
 
 
-def documented(verb, page=PAGE):
+def documented(verb):
     """The arguments of the page's first `docker VERB`."""
-    line = re.search(rf"^docker {verb} (.*)", page.read_text().replace("\\\n", ""), re.M)
-    assert line, f"{page} has no `docker {verb}`"
+    line = re.search(rf"^docker {verb} (.*)", PAGE.read_text().replace("\\\n", ""), re.M)
+    assert line, f"{PAGE} has no `docker {verb}`"
     return shlex.split(line[1], comments=True)
 
 
@@ -158,7 +158,6 @@ def main():
     for name in ("bin", "base", "work", "runroot", "tools"):
         parser.add_argument(f"--{name}", required=True, type=Path)
     args = parser.parse_args()
-    assert documented("run", TOP / "README.md") == documented("run"), "README.md starts the image in another way"
     os.chdir(args.work)
     checked("ip", "link", "set", "lo", "up")
     podman = Podman(args.work, args.runroot)

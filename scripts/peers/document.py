@@ -1,4 +1,4 @@
-"""Writes the tables and the plot of one mode between its markers in docs/reference/performance.md.
+"""Writes the tables and plot of one mode between its markers in docs/reference/performance.md, and the README's chart.
 
 `python3 -B scripts/peers/document.py FILE..` prints the tables of saved runs and writes them, without measuring.
 """
@@ -6,6 +6,7 @@
 import sys
 from pathlib import Path
 
+import overview
 import plot
 import tables
 from results import MODES, PEERS, ROWS, Results
@@ -24,6 +25,8 @@ def update(results: Results) -> None:
     picture.write_text(plot.svg(results))
     section = f"{tables.report(results, for_document=True)}\n\n![{MODES[results.mode]}: rates as bars]({picture.name})"
     DOCUMENT.write_text(f"{head}{begin}\n\n{section}\n\n{end}{tail}")
+    if results.mode == overview.MODE:
+        DOCUMENT.with_name("peers-overview.svg").write_text(overview.svg(section), encoding="utf-8")
     print(f"Wrote {DOCUMENT} and {picture.name}", file=sys.stderr)
 
 

@@ -4,17 +4,14 @@ use std::io::{BufRead, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, binaries, checked};
-use crate::content;
 use crate::faults::needs;
 use crate::transcript::{output_matches, shell};
-use crate::wait::until;
 
 pub const PRINTED_COMMANDS: Scenario = Scenario {
     name: "printed-commands",
@@ -25,24 +22,19 @@ pub const PRINTED_COMMANDS: Scenario = Scenario {
 
 const README: &str = include_str!("../../../README.md");
 const SYNC_GUIDE: &str = include_str!("../../../docs/guides/sync-and-restore.md");
-/// What the README calls the port of a metadata server.
-const ADDRESS: &str = "127.0.0.1:PORT";
-/// The same for the port of a gateway for HTTP.
-const WEB_ADDRESS: &str = "127.0.0.1:WEB_PORT";
-const LENGTH: u64 = 9_000_000;
 
 /// The blocks of code in a document that name no language.
 fn blocks(document: &str) -> Vec<&str> {
     document.split("```").skip(1).step_by(2).filter_map(|block| block.strip_prefix('\n')).collect()
 }
 
-/// Types the first session of a document in one shell, and compares its output. The cluster of `make run` is up already.
-fn session(cluster: &Cluster, preparation: &str, document: &str) -> Result<()> {
+/// Types the first session of a document in one shell, and compares its output.
+fn session(cluster: &Cluster, document: &str) -> Result<()> {
     let block = document.split("```").find_map(|block| block.strip_prefix("console\n"));
-    let block = block.context("a session")?.trim_start_matches("$ make run\n...\n");
+    let block = block.context("a session")?;
     let commands: Vec<&str> = block.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
     let shown: Vec<&str> = block.lines().filter(|line| !line.starts_with("$ ")).collect();
-    let printed = shell(cluster, &format!("{preparation}{}", commands.join("\n")))?;
+    let printed = shell(cluster, &commands.join("\n"))?;
     let lines: Vec<&str> = printed.lines().collect();
     ensure!(output_matches(&shown, &lines), "the session\n{block}printed\n{printed}");
     Ok(())
@@ -51,13 +43,7 @@ fn session(cluster: &Cluster, preparation: &str, document: &str) -> Result<()> {
 fn printed_commands(context: &Context) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
     let cluster = Cluster::prepare(&ClusterOptions::default())?;
-    let here = cluster.scratch();
-    // `make run` keeps the cluster in `.dfs`, and the README names files there.
-    std::os::unix::fs::symlink(cluster.data_dir(), here.join(".dfs"))?;
-    let variables = README.lines().find_map(|line| line.strip_prefix("$ export ")).context("an export")?;
-    let variables = &format!("export {variables}\n");
-    // The scenario `serve-image` has the block for Docker.
-    let [serve, first_put, _docker, make, dfsctl, curl, by_cid] = blocks(README)[..] else {
+    let [make, serve, first_put] = blocks(README)[..] else {
         anyhow::bail!(
             "README.md has other blocks of commands than this scenario knows: {:#?}",
             blocks(README)
@@ -74,20 +60,7 @@ fn printed_commands(context: &Context) -> Result<()> {
     let (_, lines) = said.split_once("Lines to go on with:\n").with_context(|| said.clone())?;
     let lines: Vec<&str> = lines.lines().filter_map(|line| line.strip_prefix("  ")).collect();
 
-    content::write_file(&here.join("holiday.jpg"), context.seed, "holiday", LENGTH)?;
-    std::fs::create_dir(here.join("album"))?;
-    content::write_file(&here.join("album/cat.jpg"), context.seed, "cat", LENGTH)?;
-    for line in dfsctl.lines() {
-        shell(&cluster, &format!("{variables}{line}"))?;
-    }
-    session(&cluster, "", SYNC_GUIDE)?;
-    let server = cluster.role("metadata-server")?.into_iter().next().context("a metadata server")?;
-    let gateway = cluster.role("gateway")?.into_iter().next().context("a gateway")?;
-    let curl = curl.replace(ADDRESS, &server.addresses["api"]);
-    shell(&cluster, &curl.replace(WEB_ADDRESS, &gateway.addresses["web"]))?;
-    content::check_file(&here.join("cat.jpg"), context.seed, "holiday", LENGTH)?;
-    published(&cluster, variables, by_cid)?;
-    content::check_file(&here.join("copy.jpg"), context.seed, "holiday", LENGTH)?;
+    session(&cluster, SYNC_GUIDE)?;
     // What this machine cannot run is said at the end, so that all the rest was run.
     let outcome = s3_tools(&cluster, &said);
 
@@ -104,7 +77,7 @@ fn printed_commands(context: &Context) -> Result<()> {
     one_machine(&cluster, serve, first_put)
 }
 
-/// The README's first two blocks, on free ports and in a home folder that knows no other cluster.
+/// The README's blocks for `dfsctl serve`, on free ports and in a home folder that knows no other cluster.
 fn one_machine(cluster: &Cluster, start: &str, first_put: &str) -> Result<()> {
     let serve = start.lines().last().context("the line that serves")?;
     let home = cluster.scratch().join("home");
@@ -136,22 +109,9 @@ fn aws_preparation() -> Result<String> {
     Ok(format!("PATH=$PATH:{folder}\nexport AWS_EC2_METADATA_DISABLED=true\n"))
 }
 
-/// The lines about published files, with the CID that the first of them prints.
-fn published(cluster: &Cluster, variables: &str, lines: &str) -> Result<()> {
-    let (first, others) = lines.split_once('\n').context("lines")?;
-    let said = shell(cluster, &format!("{variables}{first}"))?;
-    let cid = said.split_whitespace().next().context("a CID")?;
-    others
-        .lines()
-        .try_for_each(|line| shell(cluster, &format!("{variables}{}", line.replace("CID", cid))).map(drop))
-}
-
-/// What the README and `make run` say for S3 tools. rclone and restic come from the system.
+/// What `make run` says for S3 tools. rclone and restic come from the system.
 fn s3_tools(cluster: &Cluster, said: &str) -> Result<()> {
     let preparation = aws_preparation()?;
-    // It prints a number of copies, which a slow node lowers for a while.
-    until("the README's session", Duration::from_secs(90), || session(cluster, &preparation, README))?;
-
     let (_, printed) = said.split_once("For S3 tools, after this line:").with_context(|| said.to_owned())?;
     let (environment, lines) = printed.split_once("\n\n").context("lines for S3 tools")?;
     let lines: Vec<&str> = lines.lines().map_while(|line| line.strip_prefix("  ")).collect();
