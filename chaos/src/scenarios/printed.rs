@@ -40,7 +40,7 @@ fn session(cluster: &Cluster, document: &str) -> Result<()> {
     Ok(())
 }
 
-fn printed_commands(context: &Context) -> Result<()> {
+fn printed_commands(_: &Context) -> Result<()> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").canonicalize()?;
     let cluster = Cluster::prepare(&ClusterOptions::default())?;
     let [make, serve, first_put] = blocks(README)[..] else {
