@@ -50,7 +50,7 @@ monitoring:
   prometheusRule: { enabled: true }
   dashboard: { enabled: true }
 buckets:
-  - { name: photos, versioning: on, keep: 7d }
+  - { name: photos, versioning: on, trashRetention: 7d }
   - { name: archive, erasure: 4+2 }
 s3Keys:
   - { secretName: photos-s3, buckets: [photos], access: write }

@@ -214,7 +214,7 @@ monitoring:
   dashboard: { enabled: false, labels: { grafana_dashboard: "1" } }
 
 # Made if they are missing, and never deleted. For example:
-#   - { name: photos, versioning: "on", keep: 7d }
+#   - { name: photos, versioning: "on", trashRetention: 7d }
 #   - { name: archive, erasure: 4+2 }
 buckets: []
 
@@ -253,7 +253,7 @@ csi:
     enabled: true
     # Neither deletes a file. "Delete" removes the bucket of a deleted claim once it is empty.
     reclaimPolicy: Retain
-    # Of new buckets: copies, erasure, keep, versioning.
+    # Of new buckets: copies, erasure, trashRetention, versioning.
     parameters: {}
     mountOptions: []
 

@@ -2,10 +2,11 @@
 {{- $name := include "dfs.csi.name" . }}
 {{- $account := include "dfs.name" (list . "csi-provisioner") }}
 {{- $class := .Values.csi.storageClass }}
+{{- $parameters := include "dfs.retention.asKeep" $class.parameters | fromJson }}
 {{- /* Kubernetes would refuse it too, but only after the job "prepare" has changed the cluster. */}}
 {{- with lookup "storage.k8s.io/v1" "StorageClass" "" $name }}
 {{- $had := include "dfs.stringMap" (list "parameters" .parameters) }}
-{{- if or (ne .reclaimPolicy $class.reclaimPolicy) (ne $had (include "dfs.stringMap" (list "parameters" $class.parameters))) }}
+{{- if or (ne .reclaimPolicy $class.reclaimPolicy) (ne $had (include "dfs.stringMap" (list "parameters" $parameters))) }}
 {{- fail (printf "csi.storageClass: the StorageClass %s has the reclaimPolicy %s and the parameters %s, which cannot change. Keep them, or delete the class first: its volumes stay" $name .reclaimPolicy (toJson (.parameters | default dict))) }}
 {{- end }}
 {{- end }}
@@ -17,7 +18,7 @@ metadata:
 provisioner: {{ $name }}
 reclaimPolicy: {{ $class.reclaimPolicy }}
 mountOptions: {{ $class.mountOptions | default list | toJson }}
-{{- with $class.parameters }}
+{{- with $parameters }}
 parameters:
   {{- range $key, $value := . }}
   {{ $key }}: {{ include "dfs.text" $value | quote }}

@@ -7,6 +7,8 @@
 {{- fail "image.tag is a digest, and each image has its own: set image.digests" }}
 {{- end }}
 
+{{- include "dfs.retention.validate" . }}
+
 {{- /* .Release is the only map that the subcharts of a release share. */}}
 {{- $key := print "dfs.prefix/" (include "dfs.prefix" .) }}
 {{- with get .Release $key }}

@@ -57,9 +57,8 @@ s3Endpoint: {{ include "dfs.hooks.s3Endpoint" . | quote }}
 s3Region: {{ get ($server.settings | default dict) "DFS_REGION" | default "us-east-1" | quote }}
 {{- $buckets := list }}
 {{- range .Values.buckets }}
-{{- $bucket := pick . "name" "copies" "erasure" }}
+{{- $bucket := pick (include "dfs.retention.asKeep" . | fromJson) "name" "copies" "erasure" "keep" }}
 {{- if hasKey . "versioning" }}{{ $_ := set $bucket "versioning" (has .versioning (list true "on")) }}{{ end }}
-{{- if hasKey . "keep" }}{{ $_ := set $bucket "keep" (include "dfs.text" .keep) }}{{ end }}
 {{- $buckets = append $buckets $bucket }}
 {{- end }}
 buckets: {{ toJson $buckets }}
