@@ -4,7 +4,8 @@
 #   DOCKER_BUILDKIT=1 docker build -f docker/Dockerfile --target server -t distribute/server:dev .
 #
 # `make docker-up` builds all but the last, and that one with IPFS=1. This needs only BuildKit, which Docker 20.10 has, because
-# the programs are compiled here. With programs that are compiled already, images are made in seconds:
+# the programs are compiled here: 30 to 60 minutes on two cores, with 6 GB of memory. With programs that are compiled already,
+# images are made in seconds:
 #
 #   scripts/notices.py bin/THIRD-PARTY
 #   docker build -f docker/Dockerfile --build-arg BINARIES=prebuilt --target dfsctl bin/
@@ -24,6 +25,8 @@ COPY . .
 FROM sources AS built
 # The commit that /health, the log and metrics show. It comes from outside, because the context has no .git.
 ARG DFS_BUILD_COMMIT=
+# The memory that limits the number of compilers, if the builder has less than its containers see (scripts/memory.sh).
+ARG DFS_BUILD_MEMORY_MIB=
 # The caches keep downloaded crates, RocksDB and compiled dependencies for the next build. cargo compares times, and a build
 # from another clone may be newer than the files of this one. So all files get the current time.
 RUN --mount=type=cache,id=distribute-registry,target=/usr/local/cargo/registry,sharing=locked \
@@ -39,6 +42,7 @@ RUN --mount=type=cache,id=distribute-registry,target=/usr/local/cargo/registry,s
 # ---- the bridge to IPFS. Its libraries take minutes to compile, so this happens only if somebody wants its image
 FROM sources AS built-bridge
 ARG DFS_BUILD_COMMIT=
+ARG DFS_BUILD_MEMORY_MIB=
 RUN --mount=type=cache,id=distribute-registry,target=/usr/local/cargo/registry,sharing=locked \
     --mount=type=cache,id=distribute-build,target=/cache,sharing=locked \
     find . -type f -exec touch {} + \

@@ -5,7 +5,10 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 use_target
 profile=debug
-if [[ " $* " =~ \ (--release|-r|--profile[=\ ]release|install|bench)\  ]]; then profile=release; fi
+if [[ " $* " =~ \ (--release|-r|--profile[=\ ]release|install|bench)\  ]]; then
+  profile=release
+  limit_jobs "$release_job_mib"
+fi
 use_rocksdb $profile
 cd "$here"
 # The tests of one crate get the libraries that `make test` has compiled.

@@ -37,3 +37,30 @@ fn the_memory_of_this_machine_is_found_and_a_bad_number_is_refused() {
     assert!(found.split(' ').all(|jobs| (1..=16).contains(&jobs.parse::<u32>().unwrap())), "{found}");
     assert!(jobs("4G", "").unwrap_err().contains("is not a number of MiB"));
 }
+
+/// The jobs that `scripts/cargo.sh` gives cargo, with 16 cores and memory for two quick jobs or one release job.
+fn jobs_of_cargo(arguments: &str) -> String {
+    let script = r#"set -euo pipefail; work=$(mktemp -d); trap 'rm -rf "$work"' EXIT
+        printf '#!/bin/sh\necho 16\n' >"$work/nproc"; printf '#!/bin/sh\necho $CARGO_BUILD_JOBS\n' >"$work/cargo"
+        chmod +x "$work"/*
+        PATH=$work:$PATH CARGO_TARGET_DIR=$work ROCKSDB_LIB_DIR=none DFS_BUILD_MEMORY_MIB=7600 scripts/cargo.sh "$@""#;
+    let output = Command::new("bash")
+        .args(["-c", script, "bash"])
+        .args(arguments.split_whitespace())
+        .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."))
+        .env_remove("CARGO_BUILD_JOBS")
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8_lossy(&output.stdout).trim().to_owned()
+}
+
+#[test]
+fn the_image_is_compiled_with_the_jobs_of_a_release_build() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docker/Dockerfile");
+    let dockerfile = std::fs::read_to_string(path).unwrap();
+    let builds = dockerfile.lines().filter_map(|line| line.trim().strip_prefix("scripts/cargo.sh "));
+    assert_eq!(builds.map(jobs_of_cargo).collect::<Vec<_>>(), ["1", "1"]);
+    assert_eq!(jobs_of_cargo("install --path dfsctl"), "1");
+    assert_eq!(jobs_of_cargo("build"), "2");
+}
