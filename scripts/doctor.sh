@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks that this machine has what a build needs: cargo, a C++ compiler, libclang, memory and free disk space. Root gets
+# Checks that this machine has what a build needs: Linux, cargo, a C++20 compiler, libclang, memory and free disk space. Root gets
 # missing packages installed. A user with sudo is asked first. Everybody else gets the command to type, and exit code 1.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
@@ -11,6 +11,11 @@ need_gib=8
 quick_build_cpu_minutes=(18 44)
 
 at_least() { [ "$(printf '%s\n%s\n' "$1" "$2" | sort -V | head -n 1)" = "$1" ]; }
+
+check_system() {
+  [ "$(uname -s)" = Linux ] || die "Distribute builds and runs on Linux only, and this is $(uname -s); use a Linux virtual machine"
+  [ "$(uname -m)" = x86_64 ] || say "warning: Distribute has never run on $(uname -m), only on x86-64"
+}
 
 check_cargo() {
   if ! command -v cargo >/dev/null 2>&1; then
@@ -98,6 +103,17 @@ check_packages() {
   { has_cxx && has_libclang && has_clang_headers; } || die "${list%, } still not found after installing ${packages[*]}"
 }
 
+# RocksDB's INSTALL.md asks for GCC 11 or Clang 10, but its db.h has `using enum`, which Clang knows from 13 on. Trying that
+# construct also judges compilers with other version numbers.
+check_cxx_standard() {
+  [ -z "${ROCKSDB_LIB_DIR:-}" ] || return 0
+  local cxx=${CXX:-c++} errors
+  errors=$("$cxx" -std=c++20 -fsyntax-only -xc++ - 2>&1 <<<'enum class E { a }; struct S { using enum E; };') && return 0
+  say "$errors"
+  die "$cxx cannot compile RocksDB, which needs the C++20 of GCC 11 or Clang 13; install one of these or a newer one," \
+    "and name it in CXX, as in: CXX=g++-11 make run"
+}
+
 check_disk() {
   mkdir -p "$cache"
   local folder free
@@ -130,11 +146,14 @@ say_how_long() {
   # The last crates are compiled one after the other, however many cores there are.
   if [ "$jobs" -gt 6 ]; then jobs=6; fi
   say "A first quick build takes $((quick_build_cpu_minutes[0] / jobs + 1)) to $((quick_build_cpu_minutes[1] / jobs + 1)) minutes" \
-    "here, and a release build twice as long."
+    "here, and 4 GB of memory. A release build (make build) takes two to three times as long, and 6 GB."
+  say "Either one downloads the crates of Cargo.lock, and keeps what it compiles in $cache."
 }
 
+check_system
 check_cargo
 check_packages
+check_cxx_standard
 check_disk
 check_memory
 say_how_long
