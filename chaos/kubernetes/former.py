@@ -1,4 +1,4 @@
-"""The step of the walk that begins with the chart and the programs of the last release."""
+"""The step of the walk that begins with the chart and the programs of release 0.10."""
 
 import helpers
 import manual
@@ -41,7 +41,10 @@ def former_release(store):
     tags = {name: tag_of(pod) for name, pod in release.pods().items()}
     assert set(tags.values()) == {manual.pushed_images()[1]}, tags
     assert keys() == before, "the upgrade has changed a key"
-    release.type("dfsctl cluster feature-level raise")
+    levels = release.dfsctl("cluster feature-level")
+    assert levels["feature_level"] < levels["feature_level_supported"], levels
+    for _ in range(levels["feature_level"], levels["feature_level_supported"]):
+        release.type("dfsctl cluster feature-level raise")
     release.wait_healthy()
     release.read_back()
     release.remove()

@@ -39,6 +39,8 @@ def use(case, ours, theirs, name):
 
 def use_below_level(case, ours, theirs, name):
     use(case, ours, theirs, name)
+    if feature_level() >= LOCKS_LEVEL:
+        return
     holder = Program(case)
     file = holder.hold(ours / name / "file")
     assert not is_free(ours / name / "file") and is_free(theirs / name / "file")
@@ -48,7 +50,7 @@ def use_below_level(case, ours, theirs, name):
 
 
 def mounts_through_upgrade(case):
-    if feature_level() != FIRST_LEVEL_WITH_MOUNTS:
+    if feature_level() < FIRST_LEVEL_WITH_MOUNTS:
         print("          that release has no mount")
         return
     Path("large").mkdir()
@@ -61,7 +63,8 @@ def mounts_through_upgrade(case):
     dfsctl_json("dev up --detach")
     use_below_level(case, ours, theirs, "former-level")
 
-    while feature_level() < LOCKS_LEVEL:
+    latest = dfsctl_json("cluster feature-level")["feature_level_supported"]
+    while feature_level() < max(latest, LOCKS_LEVEL):
         until("the next level", lambda: dfsctl_json("cluster feature-level raise"))
     holder, name = Program(case), "former-level/file"
 

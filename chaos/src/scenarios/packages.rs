@@ -49,6 +49,10 @@ fn run(_: &Context) -> Result<()> {
             ensure!(notices.context("THIRD-PARTY")?.contains(holder), "{tree} lacks the notice of {holder}");
         }
     }
+    for tree in ["local", "root/usr"] {
+        let dead = dead_links(&folder.join(tree).join("share/doc/distribute").canonicalize()?)?;
+        ensure!(dead.is_empty(), "the documents in {tree} have {} dead links: {dead:#?}", dead.len());
+    }
     debian_version(&folder)?;
     sbom(&folder)?;
     units(&root)?;
@@ -82,12 +86,34 @@ fn shell(folder: &Path, line: &str) -> Result<Vec<u8>> {
     checked(line, Command::new("sh").args(["-c", line]).current_dir(folder).output()?)
 }
 
+/// The links and pictures of the packaged documents that lead to no file of the package.
+fn dead_links(documents: &Path) -> Result<Vec<String>> {
+    let (mut links, mut dead) = (0, Vec::new());
+    for name in String::from_utf8(shell(documents, "find . -name '*.md'")?)?.lines() {
+        let page = documents.join(name);
+        let text = fs::read_to_string(&page)?;
+        for (link, _) in text.split("](").skip(1).filter_map(|rest| rest.split_once(')')) {
+            let path = link.split_once('#').map_or(link, |(path, _)| path);
+            if path.is_empty() || path.contains("://") {
+                continue;
+            }
+            links += 1;
+            let target = page.parent().context("a folder")?.join(path).canonicalize();
+            if !target.is_ok_and(|target| target.starts_with(documents)) {
+                dead.push(format!("{name}: {link}"));
+            }
+        }
+    }
+    ensure!(links > 100, "only {links} links were found in {}", documents.display());
+    Ok(dead)
+}
+
 /// apt upgrades from the last release to a release candidate, and from that to its release.
 fn debian_version(folder: &Path) -> Result<()> {
     let ours = env!("CARGO_PKG_VERSION");
     let (relation, release) = ours.split_once('-').map_or(("eq", ours), |(release, _)| ("lt", release));
     let line = format!(
-        "version=$(dpkg-deb --field distribute_*.deb Version) && dpkg --compare-versions $version gt 0.10.0 && \
+        "version=$(dpkg-deb --field distribute_*.deb Version) && dpkg --compare-versions $version gt 1.0.0~rc.1 && \
          dpkg --compare-versions $version {relation} {release}"
     );
     shell(folder, &line).map(drop)
