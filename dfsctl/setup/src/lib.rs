@@ -7,6 +7,7 @@
 pub mod admin_recovery;
 pub mod cluster;
 pub mod dev;
+mod http_environment;
 mod join_token;
 pub mod machine;
 pub mod node;

@@ -1,5 +1,5 @@
-//! s3.env: all that S3 tools need to use the cluster, as lines for a shell. The key is one of the administrator's. It is made
-//! once and stays the same; the address follows the first gateway.
+//! s3.env: all that S3 tools and curl need to use the cluster, as lines for a shell. The key is one of the administrator's. It is
+//! made once and stays the same; the address follows the first gateway.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use zeroize::Zeroizing;
 use super::layout::{Layout, write_private};
 use super::plan::{Plan, Role};
 use crate::Output;
+use crate::http_environment::HttpEnvironment;
 use dfsctl_kit::s3_environment::{ACCESS_KEY, Environment, SECRET_KEY, value};
 
 /// The label of the key, by which it is found again.
@@ -29,7 +30,17 @@ pub(super) async fn write(layout: &Layout, plan: &Plan, output: Output) {
             endpoint: Some(format!("https://{}", gateway.address())),
             ca: Some(layout.ca().display().to_string()),
         };
-        write_private(&layout.s3_env(), environment.lines().as_bytes())
+        let mut lines = environment.lines();
+        if let (Some(rest), Some(web)) = (plan.metadata_addresses().first(), gateway.web_address()) {
+            let for_curl = HttpEnvironment {
+                rest_url: &format!("https://{rest}"),
+                files_url: &format!("https://{web}"),
+                ca_file: &layout.ca(),
+                api_key_file: &layout.admin_key(),
+            };
+            lines.push_str(&for_curl.lines());
+        }
+        write_private(&layout.s3_env(), lines.as_bytes())
     });
     if let Err(error) = written {
         output.note(format!("there is no S3 key for {}: {error}", layout.s3_env().display()));

@@ -14,6 +14,7 @@ use super::SETTINGS_DIR;
 use super::install::{Installation, setting};
 use super::installed::InstalledServer;
 use super::system::{make_dir, write_public};
+use crate::http_environment::HttpEnvironment;
 use crate::{CliError, Output, private_file};
 use dfsctl_kit::s3_environment::Environment;
 
@@ -66,7 +67,17 @@ pub(super) async fn set_up(
             endpoint: Some(url(s3)),
             ca,
         };
-        write("s3.env", &environment.lines())?;
+        let mut lines = environment.lines();
+        if let Some(rest) = installation.metadata.first() {
+            let for_curl = HttpEnvironment {
+                rest_url: &format!("https://{rest}"),
+                files_url: &url(web),
+                ca_file: &root_file(),
+                api_key_file: &dir.join("api.key"),
+            };
+            lines.push_str(&for_curl.lines());
+        }
+        write("s3.env", &lines)?;
         files.s3_env = Some(dir.join("s3.env"));
     }
     write("dfsctl.toml", &settings)?;

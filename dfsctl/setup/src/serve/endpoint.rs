@@ -47,6 +47,8 @@ pub(super) struct Endpoint {
     pub plain_http: bool,
     pub s3_url: String,
     pub web_url: String,
+    /// Of files over HTTP. A single public URL leads to the S3 port, which serves only the share links of the web port.
+    pub files_url: String,
     pub console_url: String,
     certificate: Option<OwnCertificate>,
     /// The hosts of the URLs, as far as they were stated. Without any, the console shows the host that its browser uses.
@@ -101,6 +103,7 @@ impl EndpointArgs {
             console_port,
             web_port,
             plain_http,
+            files_url: if web_url == s3_url { direct(web_port) } else { web_url.clone() },
             s3_url,
             web_url,
             console_url: direct(console_port),
@@ -270,6 +273,17 @@ mod tests {
                 (s3, web, needs_ca),
                 "{line}"
             );
+        }
+    }
+
+    #[test]
+    fn files_over_http_are_never_at_the_address_of_s3() {
+        for (line, files) in [
+            ("", "https://localhost:9002"),
+            ("--public-url https://a --plain-http", "http://localhost:9002"),
+            ("--public-url https://a,https://b", "https://b"),
+        ] {
+            assert_eq!(resolve(line, None).unwrap().files_url, files, "{line}");
         }
     }
 

@@ -9,6 +9,7 @@ use super::disk::{Disk, LABEL};
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY, key_command};
 use super::manifest::{FORMAT, Label, Phase};
+use crate::http_environment::HttpEnvironment;
 use crate::machine::disk_layout::{MEMBERS, member_dir};
 use crate::{CliError, private_file};
 
@@ -77,7 +78,13 @@ impl Instance {
         derive("admin.key", &format!("{}\n", manifest.admin_key))?;
         derive("dfsctl.toml", &self.client_settings())?;
         if !manifest.s3_env.is_empty() {
-            derive("s3.env", &manifest.s3_env.replace(CA_PLACEHOLDER, &ca_line(disk)))?;
+            let for_curl = HttpEnvironment {
+                rest_url: &self.rest_url(),
+                files_url: &self.endpoint.files_url,
+                ca_file: &disk.file("ca.pem"),
+                api_key_file: &disk.file("admin.key"),
+            };
+            derive("s3.env", &(manifest.s3_env.replace(CA_PLACEHOLDER, &ca_line(disk)) + &for_curl.lines()))?;
         }
         let servers = disk.file("servers");
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&servers);

@@ -25,11 +25,14 @@ impl Instance {
             "Ready.".to_owned(),
             format!("  S3          {}", endpoint.s3_url),
             format!("  Console     {}", endpoint.console_url),
+            format!("  HTTP files  {}", endpoint.files_url),
+            format!("  REST        {}", self.rest_url()),
         ];
         lines.extend(access_key.map(|key| match RootKey::is_saved(key, &s3_env) {
             true => format!("  Key pair    {key}, with its secret in {}", s3_env.display()),
             false => format!("  Key pair    {key}, whose secret is not in {}", s3_env.display()),
         }));
+        lines.push(format!("  API key     {}", home.file("admin.key").display()));
         lines.extend(ca.iter().map(|ca| format!("  CA          {}", ca.display())));
         if !context.config_file().is_ok_and(|found| found == config) {
             lines.push(format!("  dfsctl      export DFSCTL_CONFIG={}", quoted(&config.to_string_lossy())));
@@ -55,6 +58,8 @@ impl Instance {
             "s3_url": endpoint.s3_url,
             "console_url": endpoint.console_url,
             "web_url": endpoint.web_url,
+            "files_url": endpoint.files_url,
+            "rest_url": self.rest_url(),
             "access_key": access_key,
             "ca": ca,
             "config": config,

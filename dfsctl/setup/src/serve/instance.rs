@@ -184,6 +184,10 @@ impl Instance {
         own.chain(self.manifest.remote_members().cloned()).collect()
     }
 
+    pub fn rest_url(&self) -> String {
+        format!("https://{}", self.metadata_addresses().into_iter().next().unwrap_or_default())
+    }
+
     pub async fn connect(&self, api_key: &str) -> Result<Client, CliError> {
         let root = self.kit.root.cert_pem().as_bytes().to_vec();
         let config =

@@ -40,7 +40,7 @@ pub(super) struct Manifest {
     /// By the server's name.
     pub credentials: BTreeMap<String, Credential>,
     pub admin_key: String,
-    /// With a placeholder for the disk.
+    /// The lines for S3 tools, with a placeholder for the disk.
     pub s3_env: String,
 }
 

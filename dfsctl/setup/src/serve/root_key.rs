@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 
 use super::endpoint::Endpoint;
 use super::variables::{self, Lookup, ROOT_PAIRS};
+use crate::http_environment::without_http_lines;
 use crate::{CliError, Output, private_file, text_file};
 
 const LABEL: &str = "root key";
@@ -99,7 +100,7 @@ pub(super) async fn apply(
             ca: endpoint.client_ca(cluster_ca).map(|ca| ca.display().to_string()),
         };
         let lines = environment.lines();
-        if text_file::read(s3_env).is_ok_and(|present| present == lines) {
+        if text_file::read(s3_env).is_ok_and(|present| without_http_lines(&present) == *lines) {
             return Ok(());
         }
         private_file::replace(s3_env, lines.as_bytes(), private_file::OWNER)

@@ -18,12 +18,15 @@ use super::first_buckets::FirstBuckets;
 use super::instance::Instance;
 use super::manifest::Phase;
 use super::root_key::{self, RootKey};
+use crate::http_environment::without_http_lines;
 use crate::{CliError, Context, Exit, text_file};
 
 /// After this time the start says what it waits for, or goes on without a server that it can spare.
 pub(super) const PATIENCE: Duration = Duration::from_secs(10);
 /// The leader takes a node at a new address only after the old one has been silent for a while.
 const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
+/// In place of the lines for S3 tools, as after a restore. The file still has those for curl.
+const NO_KEY_PAIR: &str = "# No S3 credentials are stored here: `dfsctl s3key create` makes some.\n";
 
 /// Polls often at first, and less so the longer it takes.
 struct Poll(Instant);
@@ -106,8 +109,11 @@ impl Instance {
         let s3_env = home.file("s3.env");
         let access_key =
             root_key::apply(pair, client, &self.endpoint, &s3_env, &home.file("ca.pem"), self.output).await?;
-        self.manifest.s3_env =
-            text_file::read(&s3_env).unwrap_or_default().replace(&ca_line(home), CA_PLACEHOLDER);
+        let lines = text_file::read(&s3_env).unwrap_or_default();
+        self.manifest.s3_env = match without_http_lines(&lines) {
+            "" => NO_KEY_PAIR.to_owned(),
+            lines => lines.replace(&ca_line(home), CA_PLACEHOLDER),
+        };
         let saved = self.save();
         self.report("save", saved);
         Ok(access_key)
