@@ -3,7 +3,7 @@
 # in ./bin or DFS_BIN_DIR.
 #
 # The first two hold the same tree: the tarball for /usr/local, the package for /usr. The same programs give the same bytes.
-# It needs Python 3 and cargo, to collect the licences of the libraries.
+# It needs Python 3 and cargo, to collect the manual and the licences of the libraries.
 set -euo pipefail
 # shellcheck source=scripts/lib.sh
 . "$(dirname "$0")/lib.sh"
@@ -41,7 +41,7 @@ lay_out() { # FOLDER
   "$bin/dfsctl" completions bash >"$share/bash-completion/completions/dfsctl"
   "$bin/dfsctl" completions zsh >"$share/zsh/site-functions/_dfsctl"
   "$bin/dfsctl" completions fish >"$share/fish/vendor_completions.d/dfsctl.fish"
-  cp -r --no-preserve=mode "$here"/{README.md,CHANGELOG.md,SECURITY.md,LICENSE,docs} "$doc/"
+  python3 -B "$here/scripts/site/package.py" "$doc"
   "$here/scripts/notices.py" "$doc/THIRD-PARTY"
 }
 
