@@ -176,6 +176,25 @@ def excludes_as_git(remote, rng):
         assert copied == wanted, f"{patterns} from {source}: {sorted(copied ^ wanted)}"
 
 
+def line_ends_as_git(remote, _):
+    """Every CR once ended a line, so `Icon` CR CR skipped all folders named Icon."""
+    for name in ["Icon/logo", "Icon\r", "a/Icon", "a/Icon\r", "b/Icon\r/x", "x.tmp", "kept"]:
+        write(f"src/{name}")
+    run("git", "init", "-q", "--bare", "git", env=GIT)
+    git = ["git", "--git-dir", "../git", "--work-tree", ".", "ls-files", "-z", "--others", "--exclude-standard"]
+    lines = ["Icon\r\r", "Icon\r", "**/Icon\r\r", "Icon\r ", "Icon\r/", "Icon\r*", "Icon[\r]", "Icon[ \r]", "*\r\r"]
+    forms = ["{}", "*.tmp\n{}\n", "\ufeff*.tmp\r\n{}\r\n", "# c\r\n{}\n*.tmp\r\n", "Icon*\n!{}\n"]
+    for text in (form.format(line) for form in forms for line in lines):
+        Path("git/info/exclude").write_bytes(text.encode())
+        Path("utf-16").write_bytes(text.removeprefix("\ufeff").encode("utf-16"))
+        listed = subprocess.run(git, cwd="src", env=GIT, stdout=subprocess.PIPE, check=True).stdout.decode()
+        for file in ["git/info/exclude", "utf-16"]:
+            copied = sync("-n", f"--exclude-from={file}", "src", remote)["files"]
+            paths = {one["path"].removeprefix(f"{remote}/") for one in copied}
+            differing = {path for path in paths ^ set(listed.split("\0")[:-1]) if not path.endswith("/")}
+            assert not differing, f"{text!r} in {file}: {sorted(differing)}"
+
+
 def excludes_protect(remote, _):
     write("src/file")
     sync("src", remote)
@@ -216,6 +235,7 @@ main(
     objects_of_other_tools,
     link_in_the_destination,
     excludes_as_git,
+    line_ends_as_git,
     excludes_protect,
     an_edit_keeps_metadata,
 )

@@ -122,10 +122,10 @@ fn refuse_comma(text: &str) -> Result<(), String> {
 /// `cat` leaves them at the start of later lines. A line that ends with CR alone gets LF instead. Any other content is
 /// returned as it is.
 pub fn plain_text(bytes: &[u8]) -> Cow<'_, [u8]> {
-    let mut text = from_utf16(bytes).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes()));
+    let mut text = as_utf8(bytes);
     if std::str::from_utf8(&text).is_ok() {
         for at in 0..text.len() {
-            if is_cr_line_end(&text, at) {
+            if text[at] == b'\r' && text.get(at + 1) != Some(&b'\n') {
                 text.to_mut()[at] = b'\n';
             }
         }
@@ -137,12 +137,10 @@ pub fn plain_text(bytes: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(lines().map(|line| line.strip_prefix(BOM).unwrap_or(line)).collect::<Vec<_>>().concat())
 }
 
-/// A CR between brackets is content: ignore files name the folder icons of macOS as `Icon[CR]`.
-fn is_cr_line_end(text: &[u8], at: usize) -> bool {
-    match text.split_at(at) {
-        (_, [b'\r', b'\n', ..]) | ([.., b'['], [b'\r', b']', ..]) => false,
-        (_, rest) => rest.starts_with(b"\r"),
-    }
+/// Converts a file that begins with the byte order mark of UTF-16, and changes nothing else. It is for formats in which a CR
+/// can be content.
+pub fn as_utf8(bytes: &[u8]) -> Cow<'_, [u8]> {
+    from_utf16(bytes).map_or(Cow::Borrowed(bytes), |text| Cow::Owned(text.into_bytes()))
 }
 
 fn from_utf16(bytes: &[u8]) -> Option<String> {
@@ -229,9 +227,7 @@ mod tests {
     fn a_cr_alone_ends_a_line() {
         assert_eq!(plain_text("a\r\u{feff}b\r\nc\nd\r".as_bytes()), &b"a\nb\r\nc\nd\n"[..]);
         assert_eq!(plain_text(b"\xff\xfea\0\r\0b\0"), &b"a\nb"[..]);
-        for other in [&b"Icon[\r]\n"[..], b"\x80\r\x01"] {
-            assert_eq!(plain_text(other), other);
-        }
+        assert_eq!(plain_text(b"\x80\r\x01"), &b"\x80\r\x01"[..]);
     }
 
     #[test]

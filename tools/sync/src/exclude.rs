@@ -9,6 +9,8 @@ use tool_kit::{CliError, Reporter, text_file};
 
 /// So many unused patterns of files are named. A `.gitignore` has many.
 const MAX_NAMED: usize = 5;
+/// Editors of Windows begin a file with it, and `cat` leaves it at the start of later lines.
+const BOM: char = '\u{feff}';
 
 /// One pattern.
 #[derive(Clone, Debug)]
@@ -48,7 +50,7 @@ impl Exclude {
 
     /// The patterns of a file in the form of a `.gitignore`. Blocks.
     pub fn read(path: &Path) -> Result<Vec<Self>, CliError> {
-        let text = text_file::read(path)?;
+        let text = text_file::read_verbatim(path)?;
         // As in UTF-16 without a byte order mark, or the output of `find -print0`. No pattern would match.
         if text.contains('\0') {
             let path = path.display();
@@ -57,7 +59,7 @@ impl Exclude {
             )));
         }
         let lines =
-            text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#') && !line.trim().is_empty());
+            lines(&text).zip(1..).filter(|(line, _)| !line.starts_with('#') && !line.trim().is_empty());
         let parse = |(line, number): (&str, usize)| {
             let wrong = |why| CliError::usage(format!("{}, line {number}: {why}", path.display()));
             // git lets `./top` match nothing, which is never what was meant.
@@ -133,6 +135,50 @@ impl Excludes {
             let named = named.join("', '");
             reporter.warning(&format!("--exclude-from: nothing on either side matches '{named}'{more}"));
         }
+    }
+}
+
+/// The lines of a file, without byte order marks. As in git, a line ends with LF or CR LF, and further CRs are content:
+/// `Icon` CR CR LF names the folder icons of macOS, and not a folder `Icon`.
+fn lines(text: &str) -> impl Iterator<Item = &str> {
+    text.split('\n').flat_map(split_at_cr).map(|line| line.trim_start_matches(BOM))
+}
+
+/// Unlike git, it also takes a CR for a line end if that separates two patterns, as in the files of classic Mac OS.
+/// Otherwise such a file would exclude nothing.
+fn split_at_cr(line: &str) -> Vec<&str> {
+    let (mut parts, mut rest) = (Vec::new(), line);
+    while let Some(mut end) = cr_outside_classes(rest) {
+        if rest[..end].ends_with("Icon") && rest[end..].starts_with("\r\r") {
+            end += 1;
+        }
+        parts.push(&rest[..end]);
+        rest = &rest[end + 1..];
+    }
+    if !rest.is_empty() || parts.is_empty() {
+        parts.push(rest);
+    }
+    // Wildcards alone continue a pattern, as in `Icon` CR `*`. As a line of their own they would exclude everything.
+    let is_pattern = |part: &&str| part.contains(|c: char| !c.is_whitespace() && !"*?/".contains(c));
+    let has_comment = parts[0].trim_start_matches(BOM).starts_with('#');
+    match has_comment || parts[1..].iter().any(is_pattern) {
+        true => parts,
+        false => vec![line.strip_suffix('\r').unwrap_or(line)],
+    }
+}
+
+fn cr_outside_classes(text: &str) -> Option<usize> {
+    if text.trim_start_matches(BOM).starts_with('#') {
+        return text.find('\r');
+    }
+    let mut rest = text;
+    loop {
+        rest = &rest[rest.find(['\r', '[', '\\'])?..];
+        rest = match rest.split_at(1) {
+            ("\r", _) => return Some(text.len() - rest.len()),
+            ("[", after) => class(after).map_or(after, |(_, after)| after),
+            (_, escaped) => escaped.strip_prefix(['[', '\\']).unwrap_or(escaped),
+        };
     }
 }
 
@@ -284,6 +330,22 @@ mod tests {
             ["a.tmp", "keep.tmp", "build/keep.tmp"].map(|key| excludes.covers(key)),
             [true, false, true]
         );
+    }
+
+    /// Every CR was once a line end, so the usual line for the icons of macOS skipped all folders named `Icon`.
+    #[test]
+    fn a_cr_is_content_unless_it_separates_patterns() {
+        for (text, wanted) in [
+            ("a\nIcon\r\r\nb", &["a", "Icon\r", "b"][..]),
+            ("Icon\r\r", &["Icon\r"]),
+            ("a\r\nIcon\r\r\r\n", &["a", "Icon\r\r", ""]),
+            ("Icon\r*\nIcon\r/\nIcon\r \n*\r\r", &["Icon\r*", "Icon\r/", "Icon\r ", "*\r"]),
+            ("Icon[\r]\nIcon[ \r]x", &["Icon[\r]", "Icon[ \r]x"]),
+            ("\u{feff}# [\r*\r\u{feff}!a]\r", &["# [", "*", "!a]"]),
+            ("a\r\rIcon\r\rIcon\r\\[\rb]\r\nc", &["a", "", "Icon\r", "Icon", "\\[", "b]", "c"]),
+        ] {
+            assert_eq!(lines(text).collect::<Vec<_>>(), wanted, "{text:?}");
+        }
     }
 
     #[test]
