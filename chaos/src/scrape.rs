@@ -19,14 +19,15 @@ impl Scrape {
     pub fn of(cluster: &Cluster, process: &Process) -> Result<Self> {
         let mut curl = Command::new("curl");
         curl.args(["-sS", "--fail-with-body", "--max-time", "10", "--cacert"]).arg(cluster.ca()?);
-        if process.role != "metadata-server" {
+        if !["metadata-server", "gateway"].contains(&process.role.as_str()) {
             // The others know no API keys: a server's certificate reads their metrics.
             let own = cluster.data_dir().join(&process.id);
             curl.arg("--cert").arg(own.join("cert.pem")).arg("--key").arg(own.join("key.pem"));
         } else {
             curl.args(["-H", &format!("authorization: Bearer {}", cluster.admin_key()?)]);
         }
-        curl.arg(format!("https://{}/metrics", process.addresses["api"]));
+        let port = if process.role == "gateway" { "web" } else { "api" };
+        curl.arg(format!("https://{}/metrics", process.addresses[port]));
         let text = String::from_utf8(checked(&format!("metrics of {}", process.id), curl.output()?)?)?;
         let types = text
             .lines()

@@ -146,9 +146,12 @@ impl Meeting<'_> {
     fn counts(&self) -> Result<()> {
         let scrape = Scrape::of(self.cluster, &self.bridge()?)?;
         for name in [
-            "bitswap_blocks_received",
-            "bitswap_blocks_sent",
+            "bitswap_blocks_received{",
+            "bitswap_blocks_received_total",
+            "bitswap_blocks_sent{",
+            "bitswap_blocks_sent_total",
             "dht_routing_table_size",
+            "distribute_blocks{",
             "distribute_blocks_total",
         ] {
             ensure!(scrape.value(name).is_some_and(|count| count > 0.0), "{name}: {}", scrape.text);

@@ -21,6 +21,13 @@ pub const WALK: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const LINT: Scenario = Scenario {
+    name: "metrics-lint",
+    about: "`promtool check metrics` has no complaint about a metadata server, a chunk server, a gateway or a bridge.",
+    run: lint,
+    ..Scenario::DEFAULT
+};
+
 /// On every server, with these types.
 const EVERYWHERE: [(&str, &str); 8] = [
     ("fs_upload_duration_seconds", "histogram"),
@@ -182,25 +189,47 @@ fn walk(context: &Context) -> Result<()> {
             );
         }
     }
-    let promtool = needs::file(&["/usr/bin/promtool", "/usr/local/bin/promtool"], "prometheus")?;
     let rules = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/alerts.yml");
-    checked("promtool check rules", Command::new(&promtool).args(["check", "rules"]).arg(rules).output()?)?;
-    let scrape = cluster.scratch().join("scrape");
-    for process in cluster.processes()? {
-        std::fs::write(&scrape, Scrape::of(&cluster, &process)?.text)?;
-        let mut check = Command::new(&promtool);
-        check.args(["check", "metrics"]).stdin(std::fs::File::open(&scrape)?);
-        let output = check.output()?;
-        // Exit code 3 means that there are only suggestions on standard error.
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(matches!(output.status.code(), Some(0 | 3)), "promtool on {}: {said}", process.id);
-    }
+    checked("promtool check rules", promtool()?.args(["check", "rules"]).arg(rules).output()?)?;
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/metrics-doc.sh");
     let output = Command::new(script).env("DFS_BIN_DIR", binaries()?).output()?;
     let should = checked("metrics-doc.sh", output)?;
     let is = std::fs::read(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/reference/metrics.md"))?;
     ensure!(is == should, "docs/reference/metrics.md is not what the programs say: make docs");
     Ok(())
+}
+
+fn lint(context: &Context) -> Result<()> {
+    let options = ClusterOptions { ipfs: true, ..ClusterOptions::default() };
+    let cluster = Cluster::start(&options.metadata(1).gateways(1))?;
+    let (source, page) = (cluster.scratch().join("source"), cluster.scratch().join("page"));
+    content::write_file(&source, context.seed, "lint", 100_000)?;
+    cluster.dfsctl(["bucket", "create", "metrics"])?;
+    cluster.dfsctl([Path::new("put"), &source, Path::new("dfs://metrics/")])?;
+    cluster.dfsctl(["cat", "dfs://metrics/source"])?;
+
+    let (processes, mut complaints) = (cluster.processes()?, Vec::new());
+    let roles: BTreeSet<&str> = processes.iter().map(|process| process.role.as_str()).collect();
+    ensure!(roles.len() == 4, "only {roles:?} run");
+    for process in &processes {
+        let Scrape { id, mut text, types } = Scrape::of(&cluster, process)?;
+        // A metric with labels appears only at its first event, so its name is checked with a made-up sample.
+        for (name, (kind, _)) in table(&process.role)?.iter().filter(|(name, _)| !types.contains_key(*name)) {
+            let suffix = if kind == "histogram" { "_count" } else { "" };
+            text += &format!("# HELP {name} Not recorded yet\n# TYPE {name} {kind}\n{name}{suffix} 0\n");
+        }
+        std::fs::write(&page, text)?;
+        let output = promtool()?.args(["check", "metrics"]).stdin(std::fs::File::open(&page)?).output()?;
+        if !output.status.success() || !output.stderr.is_empty() {
+            complaints.push(format!("{id}: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr)));
+        }
+    }
+    ensure!(complaints.is_empty(), "{}", complaints.concat());
+    Ok(())
+}
+
+fn promtool() -> Result<Command> {
+    needs::file(&["/usr/bin/promtool", "/usr/local/bin/promtool"], "prometheus").map(Command::new)
 }
 
 /// Names of our metrics in a text, without the suffixes that Prometheus adds to histograms.

@@ -63,6 +63,8 @@ pub struct Metric {
     /// Beside `node`.
     pub labels: &'static [&'static str],
     pub help: &'static str,
+    /// See [`Metric::untyped`].
+    pub is_untyped: bool,
 }
 
 impl Metric {
@@ -72,7 +74,13 @@ impl Metric {
         labels: &'static [&'static str],
         help: &'static str,
     ) -> Self {
-        Self { name, kind, labels, help }
+        Self { name, kind, labels, help, is_untyped: false }
+    }
+
+    /// For a released name whose suffix contradicts its kind. The name must stay, and Prometheus' conventions allow it only
+    /// without a type. Queries do not depend on the type. Export the same value under a conventional name too.
+    pub const fn untyped(self) -> Self {
+        Self { is_untyped: true, ..self }
     }
 }
 
@@ -158,6 +166,7 @@ pub struct Metrics {
     handle: PrometheusHandle,
     node: Arc<str>,
     started_unix_ms: u64,
+    untyped: Arc<[Metric]>,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -186,7 +195,8 @@ pub fn install(node: &str, table: &[Metric]) -> Result<Metrics, MetricsError> {
         for metric in COMMON.iter().chain(table) {
             describe(metric);
         }
-        Ok(Metrics { handle, node: node.into(), started_unix_ms: SystemClock::new().unix_millis() })
+        let untyped = table.iter().filter(|metric| metric.is_untyped).copied().collect();
+        Ok(Metrics { handle, node: node.into(), started_unix_ms: SystemClock::new().unix_millis(), untyped })
     };
     INSTALLED.get_or_init(install).clone()
 }
@@ -328,6 +338,10 @@ impl Metrics {
     pub fn render(&self) -> String {
         self.handle.run_upkeep();
         let mut text = self.handle.render();
+        for Metric { name, kind, .. } in self.untyped.iter() {
+            let line = |kind: &str| format!("# TYPE {name} {kind}\n");
+            text = text.replacen(&line(kind.as_str()), &line("untyped"), 1);
+        }
         process_figures(&self.node, self.started_unix_ms, &mut text);
         text
     }
@@ -352,22 +366,24 @@ impl Work for MetricsUpkeep {
 
 /// Figures of `/proc/self`; those that cannot be read are left out.
 fn process_figures(node: &str, started_unix_ms: u64, text: &mut String) {
-    let mut put = |name: &str, kind: &str, value: f64| {
+    let mut put = |name: &str, value: f64| {
+        let metric = COMMON.iter().find(|metric| metric.name == name).expect("COMMON has every figure");
         // Writing to a String cannot fail.
-        let _ = writeln!(text, "# TYPE {name} {kind}\n{name}{{node=\"{node}\"}} {value}");
+        let _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {}", metric.help, metric.kind.as_str());
+        let _ = writeln!(text, "{name}{{node=\"{node}\"}} {value}");
     };
-    put("process_start_time_seconds", "gauge", (started_unix_ms / 1000) as f64);
+    put("process_start_time_seconds", (started_unix_ms / 1000) as f64);
     if let Some(bytes) = resident_bytes() {
-        put("process_resident_memory_bytes", "gauge", bytes as f64);
+        put("process_resident_memory_bytes", bytes as f64);
     }
     if let Some(seconds) = cpu_seconds() {
-        put("process_cpu_seconds_total", "counter", seconds);
+        put("process_cpu_seconds_total", seconds);
     }
     let allocations = crate::allocations::total();
-    put("process_allocations_total", "counter", allocations.calls as f64);
-    put("process_allocated_bytes_total", "counter", allocations.bytes as f64);
+    put("process_allocations_total", allocations.calls as f64);
+    put("process_allocated_bytes_total", allocations.bytes as f64);
     if let Ok(open) = std::fs::read_dir("/proc/self/fd") {
-        put("process_open_fds", "gauge", open.count() as f64);
+        put("process_open_fds", open.count() as f64);
     }
 }
 

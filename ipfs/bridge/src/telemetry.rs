@@ -14,15 +14,18 @@ pub const METRICS: &[Metric] = &[
         &["state"],
         "1 for the verdict of AutoNAT, 0 for the others: public, private, unknown or untested",
     ),
-    Metric::new("bitswap_blocks_received", Counter, &[], "Blocks that came from other peers"),
-    Metric::new("bitswap_blocks_sent", Counter, &[], "Blocks that went to other peers"),
+    Metric::new("bitswap_blocks_received", Counter, &[], "Alias of bitswap_blocks_received_total").untyped(),
+    Metric::new("bitswap_blocks_received_total", Counter, &[], "Blocks that came from other peers"),
+    Metric::new("bitswap_blocks_sent", Counter, &[], "Alias of bitswap_blocks_sent_total").untyped(),
+    Metric::new("bitswap_blocks_sent_total", Counter, &[], "Blocks that went to other peers"),
     Metric::new("dht_routing_table_size", Gauge, &[], "Peers in the routing table of the DHT"),
     Metric::new(
-        "distribute_blocks_total",
+        "distribute_blocks",
         Gauge,
         &[],
         "Blocks of all published files, and one for each published folder",
     ),
+    Metric::new("distribute_blocks_total", Gauge, &[], "Alias of distribute_blocks").untyped(),
     Metric::new(
         "distribute_wantlist_size",
         Gauge,
@@ -53,10 +56,12 @@ pub const METRICS: &[Metric] = &[
 ];
 
 pub fn block_received() {
+    counter!("bitswap_blocks_received_total").increment(1);
     counter!("bitswap_blocks_received").increment(1);
 }
 
 pub fn blocks_sent(count: usize) {
+    counter!("bitswap_blocks_sent_total").increment(count as u64);
     counter!("bitswap_blocks_sent").increment(count as u64);
 }
 
@@ -65,6 +70,7 @@ pub fn routed(peers: usize) {
 }
 
 pub fn blocks(count: u64) {
+    gauge!("distribute_blocks").set(count as f64);
     gauge!("distribute_blocks_total").set(count as f64);
 }
 
