@@ -344,6 +344,13 @@ impl Client {
         self.change(build).await
     }
 
+    /// The size with which an open upload began, if it was given one. For `dfsctl chunk put`.
+    #[doc(hidden)]
+    pub async fn upload_size(&self, upload: dfs_types::UploadId) -> Result<Option<u64>> {
+        let request = v1::GetUploadRequest { upload_id: upload.to_vec().into(), reads_compressed: true };
+        Ok(self.ask(request).await?.size)
+    }
+
     /// Drops an upload with all its chunks. Uploads that nobody ends expire by themselves.
     pub async fn abort_upload(&self, upload: dfs_types::UploadId) -> Result<v1::CommitPosition> {
         let build = |mutation| v1::AbortUploadRequest {

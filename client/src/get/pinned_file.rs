@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use chunk_format::customer_key::{CustomerKey, METADATA_NAME};
 use dfs_proto::v1;
-use dfs_types::ChunkId;
+use dfs_types::{ChunkId, DfsError, ErrorCode};
 use futures::future::BoxFuture;
 use tokio::time::Instant;
 
@@ -81,6 +81,21 @@ impl PinnedFile {
                 Windows::resume(client.clone(), version.clone(), realm.clone(), planned, start..end);
             Ok(client.stream_windows(info.clone(), windows, None).await)
         })
+    }
+
+    /// Reads the content of one chunk, if this version has it at this offset. For `dfsctl chunk get`.
+    #[doc(hidden)]
+    pub async fn read_chunk(&self, offset: u64, id: ChunkId) -> Result<ReadStream> {
+        let Pinned { info, inline, .. } = &*self.0;
+        let has_chunks = inline.is_none() && offset < info.size;
+        let chunks = if has_chunks { self.chunks_from(offset).await? } else { Vec::new() };
+        match chunks.iter().find(|chunk| chunk.offset == offset && chunk.chunk_id == id.0[..]) {
+            Some(chunk) => self.read(ReadRange::new(offset, chunk.size)).await,
+            None => Err(DfsError::new(
+                ErrorCode::NotFound,
+                format!("version {} of {} has no chunk {id} at offset {offset}", info.version, info.path),
+            )),
+        }
     }
 
     pub(crate) fn client(&self) -> &Client {

@@ -94,6 +94,8 @@ pub struct Chunk {
     pub index: u32,
     /// BLAKE3 of the sealed bytes, hexadecimal.
     pub chunk_id: String,
+    /// Of its first byte in the file.
+    pub offset: u64,
     /// Bytes of content.
     pub size: u64,
     /// Bytes on a node's disk.

@@ -110,6 +110,7 @@ pub fn chunk_of(chunk: &v1::ReadChunk, version: u64) -> Chunk {
         index: chunk.index,
         checksum: format!("blake3:{id}"),
         chunk_id: id,
+        offset: chunk.offset,
         size: chunk.size,
         sealed_size: chunk_format::seal::sealed_length(chunk.stored_size()),
         version,
