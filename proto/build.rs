@@ -6,6 +6,9 @@ use std::path::PathBuf;
 
 use prost_types::{DescriptorProto, FileDescriptorSet};
 
+#[path = "src/redaction.rs"]
+mod redaction;
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let root = PathBuf::from(std::env::var("CARGO_MANIFEST_DIR")?);
     let files: Vec<PathBuf> = [
@@ -56,6 +59,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("descriptors.bin"), prost::Message::encode_to_vec(&descriptors))?;
     std::fs::write(out.join("operations.rs"), operations(&descriptors)?)?;
     std::fs::write(out.join("arguments.rs"), arguments(&descriptors)?)?;
+    let redacted = redaction::debug_impls(&descriptors, include_str!("printable-fields.txt"));
+    std::fs::write(out.join("redacted.rs"), redacted.values().cloned().collect::<String>())?;
     tonic_prost_build::configure()
         .bytes(".")
         // Every `AdmitRequest` has room for a heartbeat.
@@ -68,6 +73,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".dfs.v1.PutInline.edit")
         .boxed(".dfs.v1.CopyFile.edit")
         .boxed(".dfs.v1.RenameFile.edit")
+        // Only commits over REST bring their last page.
+        .boxed(".dfs.v1.CommitUpload.last_page")
         // Few commands end shares, and few links have details.
         .boxed(".dfs.v1.CommandResult.ended_shares")
         .boxed(".dfs.v1.FileInfo.ended_shares")
@@ -79,56 +86,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // A method that a server does not have answers `unimplemented`. So a fake in tests has only what it needs.
         // The real metadata server takes all its methods from `metadata_methods!` and cannot forget one.
         .generate_default_stubs(true)
-        // Messages that carry key material must not be printable.
-        .skip_debug([
-            "dfs.v1.ChunkSecret",
-            "dfs.v1.BackupKey",
-            "dfs.v1.BackupSample",
-            "dfs.v1.SampledFile",
-            "dfs.v1.SampledChunk",
-            "dfs.v1.PageChunk",
-            "dfs.v1.DeferredContent",
-            "dfs.v1.ReadChunk",
-            "dfs.v1.OpenReadResponse",
-            "dfs.v1.PlainChunk",
-            "dfs.v1.PlanChunksRequest",
-            "dfs.v1.PlanChunksResponse",
-            "dfs.v1.AppendPageRequest",
-            "dfs.v1.PutInlineRequest",
-            "dfs.v1.RegisterNodeResponse",
-            "dfs.v1.PrincipalInfo",
-            "dfs.v1.ListPrincipalsResponse",
-            "dfs.v1.ApiKeyInfo",
-            "dfs.v1.ListApiKeysResponse",
-            "dfs.v1.LoginRequest",
-            "dfs.v1.Invitation",
-            "dfs.v1.JoinRequest",
-            "dfs.v1.RefreshRequest",
-            "dfs.v1.SessionTokens",
-            "dfs.v1.BeginOidcResponse",
-            "dfs.v1.FinishOidcRequest",
-            "dfs.v1.FinishOidcResponse",
-            "dfs.v1.PendingOidcLogin",
-            "dfs.v1.AssumeRoleRequest",
-            "dfs.v1.TemporaryCredentials",
-            "dfs.v1.SetPasswordRequest",
-            "dfs.v1.CreateApiKeyRequest",
-            "dfs.v1.CreateS3KeyRequest",
-            "dfs.v1.S3KeyInfo",
-            "dfs.v1.ListS3KeysResponse",
-            "dfs.v1.AdmitResponse",
-            "dfs.v1.IssueReadTicketRequest",
-            "dfs.v1.IssueReadTicketResponse",
-            "dfs.v1.ReadBatchRequest",
-            "dfs.v1.BatchedRead",
-            "dfs.v1.ReadBatchResponse",
-            "dfs.v1.BatchedOutcome",
-            "dfs.v1.CreateLinkRequest",
-            "dfs.v1.CreateUploadLinkRequest",
-            "dfs.v1.OpenLinkRequest",
-            "dfs.v1.OpenLinkResponse",
-            "dfs.v1.ForwardRequest",
-        ])
+        .skip_debug(redacted.keys().map(|name| format!(".dfs.v1.{name}")))
         .compile_fds(descriptors)?;
     Ok(())
 }
@@ -220,7 +178,7 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
             let (name, request, answer) =
                 (method.name(), short(method.input_type()), short(method.output_type()));
             if service.name() == "Metadata" {
-                writeln!(methods, "{name}, {}, {request}, {answer};", snake(name))?;
+                writeln!(methods, "{name}, {}, {request}, {answer};", redaction::snake(name))?;
             }
             let path = format!("/dfs.v1.{}/{name}", service.name());
             writeln!(
@@ -338,16 +296,4 @@ fn has_map(messages: &BTreeMap<&str, &DescriptorProto>, name: &str) -> bool {
 /// `.dfs.v1.StatRequest` -> `StatRequest`
 fn short(path: &str) -> &str {
     path.rsplit('.').next().unwrap_or(path)
-}
-
-/// `OpenRead` -> `open_read`
-fn snake(name: &str) -> String {
-    let mut out = String::new();
-    for letter in name.chars() {
-        if letter.is_uppercase() && !out.is_empty() {
-            out.push('_');
-        }
-        out.extend(letter.to_lowercase());
-    }
-    out
 }

@@ -34,7 +34,8 @@ mod pieces;
 pub mod plain_http;
 #[cfg(feature = "grpc")]
 pub mod put;
-mod redacted;
+#[cfg(test)]
+mod redaction;
 mod restore;
 mod scrub;
 #[cfg(feature = "grpc")]
@@ -53,6 +54,8 @@ use prost::Message;
 #[allow(missing_docs, clippy::all, clippy::pedantic)]
 pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/dfs.v1.rs"));
+    // `Debug` without secrets (`redaction.rs`).
+    include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
 
     #[deprecated = "use `ChunkKey`"]
     pub type ChunkRef = ChunkKey;
