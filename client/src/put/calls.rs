@@ -78,6 +78,8 @@ pub(crate) struct Content {
     pub size: u64,
     /// BLAKE3 of the whole plaintext. Missing if the parts were not read in order.
     pub hash: Option<[u8; 32]>,
+    /// Of all chunks, if some of them were appended by an earlier put. The leader compares it with the pages.
+    pub chunk_list_hash: Option<[u8; 32]>,
 }
 
 pub(crate) async fn begin(client: &Client, path: &DfsPath, options: BeginOptions) -> Result<Begun> {
@@ -142,6 +144,8 @@ pub(crate) async fn commit(
         origin: options.origin.clone(),
         edit: options.edit.clone(),
         deferred: deferred.clone(),
+        chunk_list_hash: content.chunk_list_hash.map(|hash| hash.to_vec().into()).unwrap_or_default(),
+        last_page: Vec::new(),
     };
     let inner = &client.inner;
     let _timing = inner.longest.time();

@@ -141,7 +141,8 @@ impl Pages {
         let client = &upload.client;
         let append = |chunks: Vec<v1::PageChunk>| {
             let (upload_id, deferral) = (upload.id.to_vec().into(), deferral.clone());
-            let request = v1::AppendPageRequest { upload_id, first_index, chunks, mutation: None, deferral };
+            let request =
+                v1::AppendPageRequest { upload_id, first_index, chunks, deferral, ..Default::default() };
             let build = move |mutation| v1::AppendPageRequest { mutation: Some(mutation), ..request.clone() };
             client.inner.rpc.mutate(&client.inner.dials, client.patience(), build)
         };

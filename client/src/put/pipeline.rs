@@ -17,7 +17,7 @@ use super::calls::{self, BeginOptions, Begun, Content};
 use super::chunk::{self, SentChunk, Upload};
 use super::pages::Pages;
 use super::planner::Plaintext;
-use super::resume::{self, About, Note, Noted};
+use super::resume::{self, About, ChunkList, Note, Noted};
 use super::source::{Again, Chunks, FileStamp, Piece};
 use super::{PutResult, put_result};
 use crate::options::{FileRef, PutOptions};
@@ -143,7 +143,11 @@ impl Transfer<'_> {
                 Ok(result)
             }
             Err(error)
-                if resumed && matches!(error.code, ErrorCode::Integrity | ErrorCode::ChunksMissing) =>
+                if resumed
+                    && matches!(
+                        error.code,
+                        ErrorCode::Integrity | ErrorCode::ChunksMissing | ErrorCode::ManifestMismatch
+                    ) =>
             {
                 calls::abort(self.client, upload, deferral).await;
                 if let Some(note) = note {
@@ -244,6 +248,7 @@ impl Transfer<'_> {
         let again = stamp.map_or(Again::Never, Again::File);
         let mut pages = Pages::new(Arc::clone(&upload), again, self.client.memory_bytes);
         let mut under_way: JoinSet<Result<chunk::DoneChunk>> = JoinSet::new();
+        let mut chunk_list = (session.appended > 0).then(ChunkList::default);
         let (mut count, mut reading) = (0u32, true);
         while reading || !under_way.is_empty() {
             tokio::select! {
@@ -262,6 +267,9 @@ impl Transfer<'_> {
                     if session.before.get(&done.index) != Some(&done.as_sent()) {
                         resume::write(note, |note| note.sent(done.index, done.as_sent()));
                     }
+                    if let Some(list) = &mut chunk_list {
+                        list.add(&done);
+                    }
                     pages.add(done).await?;
                 }
             }
@@ -273,7 +281,12 @@ impl Transfer<'_> {
                 "the source is shorter than the interrupted upload",
             ));
         }
-        let content = Content { chunks: count, size: chunks.offset(), hash: Some(chunks.content_hash()) };
+        let content = Content {
+            chunks: count,
+            size: chunks.offset(),
+            hash: Some(chunks.content_hash()),
+            chunk_list_hash: chunk_list.map(|list| list.hash()),
+        };
         let commit = |deferred| calls::commit(self.client, upload.id, &content, self.options, deferred);
         put_result(&pages.finish(commit).await?, content.size)
     }

@@ -10,11 +10,12 @@ use std::io::{self, BufRead, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-use dfs_types::{ClusterId, UploadId};
+use chunk_format::page::ChunkListHasher;
+use dfs_types::{ChunkId, ClusterId, Secret, UploadId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
-use super::chunk::SentChunk;
+use super::chunk::{DoneChunk, SentChunk};
 use super::source::FileStamp;
 use crate::options::Policy;
 
@@ -62,6 +63,30 @@ pub(crate) struct Note {
     file: File,
     /// It names no chunk, so the next put would gain nothing from it.
     pub is_empty: bool,
+}
+
+/// Hashes the chunks of a continued put in the order of the file. The note is not synced, so after a power loss it may name
+/// other chunks than the pages have. The leader then refuses the commit by this hash.
+#[derive(Default)]
+pub(crate) struct ChunkList {
+    hasher: ChunkListHasher,
+    next: u32,
+    /// Chunks that were done before an earlier one.
+    waiting: BTreeMap<u32, (ChunkId, u64, Secret<32>)>,
+}
+
+impl ChunkList {
+    pub fn add(&mut self, chunk: &DoneChunk) {
+        self.waiting.insert(chunk.index, (chunk.id, chunk.size, chunk.secret.clone()));
+        while let Some((id, size, secret)) = self.waiting.remove(&self.next) {
+            self.hasher.chunk(id.as_bytes(), size, secret.expose());
+            self.next += 1;
+        }
+    }
+
+    pub fn hash(&self) -> [u8; 32] {
+        self.hasher.finish()
+    }
 }
 
 /// The source, the destination and the policy of a put. An upload for others is not continued.

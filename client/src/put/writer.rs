@@ -348,7 +348,8 @@ impl Writer {
         self.finish().await?;
         let key = self.upload.customer_key.get();
         // With the hash, the cluster could confirm a guess at the content.
-        let content = Content { chunks: self.chunks, size: self.bytes, hash: hash.filter(|_| key.is_none()) };
+        let hash = hash.filter(|_| key.is_none());
+        let content = Content { chunks: self.chunks, size: self.bytes, hash, chunk_list_hash: None };
         let mut options = Cow::Borrowed(options);
         if let Some(key) = key {
             options.to_mut().user_metadata.extend([key.metadata()]);

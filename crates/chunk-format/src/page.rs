@@ -115,6 +115,31 @@ impl Default for PagesHasher {
     }
 }
 
+/// The hash by which a commit names its content, however that is divided into pages: `BLAKE3` in key derivation mode over
+/// `chunk_id || u64 size || secret` of each chunk in order.
+pub struct ChunkListHasher(blake3::Hasher);
+
+impl ChunkListHasher {
+    pub fn new() -> Self {
+        Self(blake3::Hasher::new_derive_key("dfs chunk list v1"))
+    }
+
+    /// `size` counts the bytes of content, also of a compressed chunk.
+    pub fn chunk(&mut self, id: &[u8], size: u64, secret: &[u8]) {
+        self.0.update(id).update(&size.to_be_bytes()).update(secret);
+    }
+
+    pub fn finish(&self) -> [u8; 32] {
+        *self.0.finalize().as_bytes()
+    }
+}
+
+impl Default for ChunkListHasher {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 fn page_key(version_key: &Secret<32>, upload: &UploadId, first_index: u32) -> Secret<32> {
     expand(version_key, &[b"dfs manifest v1 page\0", upload.as_bytes(), &first_index.to_be_bytes()])
 }

@@ -113,6 +113,12 @@ pub fn seal_in_place(secret: &ContentSecret, mut plain: BytesMut) -> Result<Seal
     Ok(SealedChunk { bytes: plain.freeze(), id, groups })
 }
 
+/// Whether `secret` opens the chunk of `sealed_length` bytes that ends with `end`. Only the trailer is compared.
+pub fn secret_fits(secret: &ContentSecret, sealed_length: u64, end: &[u8]) -> bool {
+    plain_length(sealed_length)
+        .is_ok_and(|length| ChunkKeys::derive(secret, header(length)).check_tail(end).is_ok())
+}
+
 /// Opens a copy of a whole chunk. `plain_length` and `id` come from the manifest.
 pub fn open(
     secret: &ContentSecret,

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use chunk_format::range::sent_groups;
 use chunk_format::tree::{self, bytes_of_groups, group_count};
 use dfs_proto::v1;
@@ -58,9 +59,8 @@ impl ReplicaManager {
             ChallengeExtent::Whole => 0..total,
         };
         for first in groups.clone().step_by(GROUPS_PER_READ as usize) {
-            let outcome =
-                self.verify_groups(at, key, length, first..groups.end.min(first + GROUPS_PER_READ)).await?;
-            if outcome != ChallengeOutcome::Proved {
+            let groups = first..groups.end.min(first + GROUPS_PER_READ);
+            if let Err(outcome) = self.read_groups(at, key, length, groups).await? {
                 telemetry::challenge(if outcome == ChallengeOutcome::Failed {
                     "failed"
                 } else {
@@ -73,13 +73,28 @@ impl ReplicaManager {
         Ok(ChallengeOutcome::Proved)
     }
 
-    async fn verify_groups(
+    /// The end of a node's copy, with the trailer. None if the node does not show bytes that belong to the chunk.
+    ///
+    /// # Errors
+    /// Only the metadata service's own.
+    pub async fn read_end(
+        &self,
+        at: &NodeAt,
+        key: ChunkKey,
+        sealed_length: u64,
+    ) -> Result<Option<Bytes>, DfsError> {
+        let total = group_count(sealed_length).max(1);
+        Ok(self.read_groups(at, key, sealed_length, total - 1..total).await?.ok())
+    }
+
+    /// The verified bytes of these groups and of the chunk's tail, or why there are none.
+    async fn read_groups(
         &self,
         at: &NodeAt,
         key: ChunkKey,
         sealed_length: u64,
         groups: Range<u32>,
-    ) -> Result<ChallengeOutcome, DfsError> {
+    ) -> Result<Result<Bytes, ChallengeOutcome>, DfsError> {
         let grant_for = GrantFor::task(self.draw16(), key.realm, &self.view()?)?;
         let request = v1::GetRequest {
             grant: self.get_grant(at, &grant_for, vec![key.chunk])?.into(),
@@ -92,16 +107,16 @@ impl ReplicaManager {
         let sent = sent_groups(sealed_length, request.first_group, request.group_count)?;
         let length = sent.iter().map(|range| bytes_of_groups(sealed_length, range) as usize).sum();
         Ok(match self.nodes.get(&at.target(), request, length, PROBE_LIMIT).await {
-            Ok(response) if response.bytes.len() < length => ChallengeOutcome::Unanswered,
+            Ok(response) if response.bytes.len() < length => Err(ChallengeOutcome::Unanswered),
             Ok(response) => tree::proof_from_bytes(&response.proof)
                 .and_then(|proof| tree::verify(sealed_length, &sent, &response.bytes, &proof, &key.chunk))
-                .map_or(ChallengeOutcome::Failed, |()| ChallengeOutcome::Proved),
+                .map_or(Err(ChallengeOutcome::Failed), |()| Ok(Bytes::from_owner(response.bytes))),
             Err(error) if matches!(error.code, ErrorCode::ChunkNotFound | ErrorCode::Integrity) => {
-                ChallengeOutcome::Failed
+                Err(ChallengeOutcome::Failed)
             }
             Err(error) => {
                 tracing::debug!(node = %at.node, code = %error.code, %error, "no response to a challenge");
-                ChallengeOutcome::Unanswered
+                Err(ChallengeOutcome::Unanswered)
             }
         })
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use chunk_format::page::ChunkListHasher;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_PAGE_CHUNKS, MAX_PLAN_CHUNKS, MAX_VERSION_BYTES, chunk_bytes_at};
 use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, UploadId};
@@ -176,8 +177,14 @@ fn placeholder(upload: &[u8], index: u32) -> bytes::Bytes {
 
 /// Commit an upload
 ///
-/// Makes the version visible, if enough copies of every chunk are confirmed. The call can be repeated: it then gets the
-/// first answer again.
+/// Makes the version visible, if enough copies of every chunk are confirmed. A success means that the version consists of
+/// exactly the chunks that this call names. The call can be repeated with the same chunks, and then gets the first answer again.
+///
+/// After a refused commit, the next one may name other chunks. In a file of more than 1,024 chunks, only those of the last
+/// page of 1,024 can change; otherwise the answer is `manifest_mismatch`, and you must begin a new upload.
+///
+/// The leader reads the end of each chunk, and refuses a `secret` that does not open it. It cannot tell for chunks that no
+/// chunk server returns within 2 seconds for each page. A wrong secret then makes an unreadable file.
 #[utoipa::path(post, path = "/commit_upload", tag = "uploads", operation_id = "commit_upload", request_body = CommitUpload,
     params(
         ("if-match" = Option<String>, Header, description = "answer 412 unless the path has one of these versions; `*`: any"),
@@ -223,10 +230,9 @@ pub async fn commit_upload(
         })?;
     }
     // Everything is read before anything is changed.
-    let pages: Vec<Vec<v1::PageChunk>> = chunks
-        .chunks(MAX_PAGE_CHUNKS)
-        .map(|page| page.iter().map(page_chunk).collect::<Result<_, _>>())
-        .collect::<Result<_, Problem>>()?;
+    let unsent = chunks.iter().map(page_chunk).collect::<Result<Vec<_>, _>>()?;
+    let mut chunk_list = ChunkListHasher::new();
+    unsent.iter().for_each(|chunk| chunk_list.chunk(&chunk.chunk_id, chunk.size, &chunk.secret));
     let upload = v1::GetUploadRequest { upload_id: id.to_vec().into(), reads_compressed: true };
     let appended = match asked.call(upload).await {
         Ok(upload) => Some(upload),
@@ -246,28 +252,17 @@ pub async fn commit_upload(
         Some(_) => conditions.if_version(wanted.if_version, current).await?,
         None => wanted.if_version,
     };
-    if let Some(appended) = appended {
-        for (page, list) in pages.into_iter().enumerate() {
-            let first_index = (page * MAX_PAGE_CHUNKS) as u32;
-            if first_index + list.len() as u32 <= appended.chunks {
-                continue;
-            }
-            let request = v1::AppendPageRequest {
-                upload_id: id.to_vec().into(),
-                first_index,
-                chunks: list,
-                mutation: asked.new_mutation(),
-                ..Default::default()
-            };
-            asked.call(request).await?;
-        }
-    }
+    let last_page = match appended {
+        Some(upload) => append_pages(&asked, &upload, size, unsent).await?,
+        None => Vec::new(),
+    };
     let request = v1::CommitUploadRequest {
         mutation: asked.new_mutation(),
         upload_id: id.to_vec().into(),
         chunks: chunks.len() as u32,
         size,
-        content_hash: bytes::Bytes::new(),
+        chunk_list_hash: chunk_list.finish().to_vec().into(),
+        last_page,
         if_version,
         content_type: wanted.content_type.unwrap_or_default(),
         user_metadata: wanted.user_metadata.unwrap_or_default().into_iter().collect(),
@@ -275,6 +270,40 @@ pub async fn commit_upload(
     };
     let done = Committed::from(asked.call(request).await?);
     Ok(tagged(done.version, done))
+}
+
+/// Appends the chunks that cannot go with the commit, and returns the others. Pages cannot be replaced, so a file of one page
+/// appends none: after a refusal, its next commit may name other chunks.
+async fn append_pages(
+    asked: &Asked,
+    upload: &v1::UploadInfo,
+    size: u64,
+    chunks: Vec<v1::PageChunk>,
+) -> Result<Vec<v1::PageChunk>, DfsError> {
+    if let Some(begun) = upload.size.filter(|begun| *begun != size) {
+        let message = format!(
+            "the upload was begun for {begun} bytes, and the {} chunks of this commit have {size}: name every chunk",
+            chunks.len()
+        );
+        return Err(DfsError::new(ErrorCode::ManifestMismatch, message));
+    }
+    // `chunk_list_hash` covers the chunks that are skipped. An older leader ignores it, but compares a page that comes again.
+    let mut first_index = if upload.takes_last_page { upload.chunks as usize } else { 0 };
+    let mut pages = chunks.get(first_index..).unwrap_or_default().chunks(MAX_PAGE_CHUNKS);
+    let last_page = if upload.takes_last_page { pages.next_back() } else { None };
+    for page in pages {
+        let request = v1::AppendPageRequest {
+            upload_id: upload.upload_id.clone(),
+            first_index: first_index as u32,
+            chunks: page.to_vec(),
+            mutation: asked.new_mutation(),
+            check_secrets: true,
+            ..Default::default()
+        };
+        asked.call(request).await?;
+        first_index += page.len();
+    }
+    Ok(last_page.unwrap_or_default().to_vec())
 }
 
 /// Show an upload that has not ended

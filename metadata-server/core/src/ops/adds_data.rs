@@ -78,6 +78,10 @@ pub(super) fn never<C>(_: &Proposal<'_>, _: &C) -> AddsData {
     Ok(false)
 }
 
+pub(super) fn if_last_page(_: &Proposal<'_>, c: &v1::CommitUpload) -> AddsData {
+    Ok(c.last_page.is_some())
+}
+
 /// Each shard gets a row.
 pub(super) fn if_new_code(proposal: &Proposal<'_>, c: &v1::SetBucket) -> AddsData {
     let Some(code) = c.policy.and_then(|policy| policy.erasure()) else { return Ok(false) };

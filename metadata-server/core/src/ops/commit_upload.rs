@@ -1,15 +1,16 @@
 //! CommitUpload: makes an upload the current version of its name, or changes nothing. A repeated commit gets
-//! the same answer until the epoch floor has passed the first one.
+//! the same answer until the epoch floor has passed the first one, if it names the same content.
 
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
 
+use super::append_page;
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::Target as Wanted;
 use crate::rights::Operation;
 use crate::rows::conversions::ManifestConversions;
 use crate::rows::manifests::Manifests;
-use crate::rules::forms::{self, Check};
+use crate::rules::forms::{self, Check, invalid};
 use crate::rules::manifests::change_versions;
 use crate::rules::versions::{Target, policy_for};
 use crate::rules::{
@@ -26,6 +27,15 @@ pub(super) fn check(c: &v1::CommitUpload) -> Check {
     if !c.parts_hash.is_empty() {
         forms::hash(&c.parts_hash, "hash of the list of parts")?;
     }
+    if !c.chunk_list_hash.is_empty() {
+        forms::hash(&c.chunk_list_hash, "hash of the list of chunks")?;
+    }
+    if let Some(page) = &c.last_page {
+        append_page::check(page)?;
+        if page.upload_id != c.upload_id || page.referenced {
+            return Err(invalid("the last page is not one of this upload"));
+        }
+    }
     forms::root(&c.sealed_root)
 }
 
@@ -33,10 +43,20 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
     ctx.require(Operation::CommitUpload)?;
     let (id, mut upload) = uploads::find(ctx, &c.upload_id)?;
     if let (v1::UploadState::Committed, Some(result)) = (upload.state(), &upload.result) {
+        check_repetition(c, &upload)?;
         return Ok(v1::CommandResult { replayed: true, ..result.clone() });
     }
     if !upload.part_of.is_empty() {
         return refuse(ErrorCode::FailedPrecondition, "the upload is for a part of another one");
+    }
+    if let Some(page) = &c.last_page {
+        // The root has the hash of this very page. An equal one that came first was sealed with another nonce.
+        if page.first_index != upload.chunks {
+            let message = "another request has appended chunks during the commit: repeat the commit";
+            return refuse(ErrorCode::ManifestMismatch, message);
+        }
+        append_page::apply(ctx, page)?;
+        (_, upload) = uploads::find(ctx, &c.upload_id)?;
     }
     let (bucket_id, bucket) = buckets::to_go_on(ctx, &upload.bucket_id, &upload.key)?;
     check_totals(c, &upload)?;
@@ -120,10 +140,25 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         }
         upload.parts_hash = c.parts_hash.clone();
     }
+    // The list of parts names the content of a multipart upload.
+    if !upload.multipart && ctx.feature_level()? >= features::RELEASE_0_12 {
+        upload.chunk_list_hash = c.chunk_list_hash.clone();
+    }
     uploads::bury(ctx, id, &upload, v1::UploadState::Committed, Some(result.clone()))?;
     // Each commit leaves a row that answers repetitions, so each deletes up to two old ones.
     uploads::forget_tombstones(ctx, 2)?;
     Ok(result)
+}
+
+/// A success must mean that the file has what this commit names. Commits below feature level 12 left nothing to compare with.
+fn check_repetition(c: &v1::CommitUpload, committed: &v1::UploadRow) -> Result<(), Fault> {
+    let names_other_chunks = !c.chunk_list_hash.is_empty() && c.chunk_list_hash != committed.chunk_list_hash;
+    let has_other_totals = (c.chunks, c.size) != (committed.chunks, committed.bytes);
+    if !committed.chunk_list_hash.is_empty() && (names_other_chunks || has_other_totals) {
+        let message = "the upload was committed with other chunks: begin a new upload to store these";
+        return refuse(ErrorCode::ManifestMismatch, message);
+    }
+    Ok(())
 }
 
 /// The caller and the pages must agree on what the file consists of.
@@ -171,6 +206,53 @@ mod tests {
         world.ok(CLUSTER, Kind::RaiseEpochFloor(v1::RaiseEpochFloor { position }));
         world.fails(ann, commit(&upload, 2), ErrorCode::UploadNotFound);
         assert_eq!(crate::query::system::upload(&world.kv, upload_id(&upload)).unwrap(), None);
+    }
+
+    /// A commit of one chunk that brings its page.
+    fn with_page(world: &World, upload: &[u8], chunk: u8) -> v1::CommitUpload {
+        let Kind::CommitUpload(c) = commit(upload, 1) else { unreachable!() };
+        let at = [world.at("n1"), world.at("n2")];
+        let Kind::AppendPage(page) = page(upload, 0, &[chunk], &at) else { unreachable!() };
+        v1::CommitUpload { last_page: Some(Box::new(page)), chunk_list_hash: vec![chunk; 32].into(), ..c }
+    }
+
+    #[test]
+    fn a_refused_commit_leaves_no_page_and_a_repetition_must_name_the_same_chunks() {
+        let (mut world, ann, bucket) = world();
+        let c = begin(&world, ann, &bucket, "a", 3);
+        let upload = world.ok(ann, c).created_id;
+        let (refused, right) = (with_page(&world, &upload, 1), with_page(&world, &upload, 2));
+        let stale = v1::CommitUpload { if_version: Some(7), ..refused.clone() };
+        world.fails(ann, Kind::CommitUpload(stale), ErrorCode::VersionMismatch);
+        assert_eq!(world.counters().chunks, 0);
+        world.ok(ann, Kind::CommitUpload(right.clone()));
+        assert!(world.chunk(ann, 1).is_none() && world.chunk(ann, 2).is_some());
+
+        assert!(world.ok(ann, Kind::CommitUpload(right)).replayed);
+        assert!(world.ok(ann, commit(&upload, 1)).replayed);
+        world.fails(ann, Kind::CommitUpload(refused), ErrorCode::ManifestMismatch);
+        world.fails(ann, commit(&upload, 2), ErrorCode::ManifestMismatch);
+    }
+
+    #[test]
+    fn the_last_page_is_not_taken_for_an_equal_one_that_came_first() {
+        let (mut world, ann, bucket) = world();
+        let upload = world.upload(ann, &bucket, "a", &[1], &["n1", "n2"]);
+        let late = with_page(&world, &upload, 1);
+        world.fails(ann, Kind::CommitUpload(late), ErrorCode::ManifestMismatch);
+    }
+
+    #[test]
+    fn below_level_12_a_commit_brings_no_page_and_leaves_no_hash() {
+        let (mut world, ann, bucket) = World::at_level(features::RELEASE_0_11).and_nodes(&["a", "b"], 2);
+        let c = begin(&world, ann, &bucket, "a", 2);
+        let upload = world.ok(ann, c).created_id;
+        let mut c = with_page(&world, &upload, 1);
+        world.fails(ann, Kind::CommitUpload(c.clone()), ErrorCode::FailedPrecondition);
+        world.ok(ann, Kind::AppendPage(*c.last_page.take().unwrap()));
+        world.ok(ann, Kind::CommitUpload(c));
+        let row = crate::query::system::upload(&world.kv, upload_id(&upload)).unwrap().unwrap();
+        assert_eq!((row.chunk_list_hash.len(), row.chunks), (0, 0));
     }
 
     #[test]

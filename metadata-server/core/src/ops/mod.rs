@@ -261,7 +261,7 @@ operations! {
     DropBucket => drop_bucket: never,
     BeginUpload => begin_upload: always,
     AppendPage => append_page: always,
-    CommitUpload => commit_upload: never,
+    CommitUpload => commit_upload: if_last_page,
     EndUpload => end_upload: never,
     PutInline => put_inline: always,
     DeleteFile => delete_file: if_only_a_marker,

@@ -54,6 +54,9 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     if matches!(kind, Kind::SetMaintenance(c) if !c.servers.is_empty()) {
         permitted(RELEASE_0_11, row.feature_level)?;
     }
+    if matches!(kind, Kind::CommitUpload(c) if c.last_page.is_some()) {
+        permitted(RELEASE_0_12, row.feature_level)?;
+    }
     permit_compression(kind, row.feature_level)?;
     if let Kind::PutPrincipal(v1::PutPrincipal { name, .. }) | Kind::PutGroup(v1::PutGroup { name, .. }) =
         kind

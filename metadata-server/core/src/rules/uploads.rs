@@ -134,6 +134,12 @@ pub(crate) fn bury(
         parts_hash: row.parts_hash.clone(),
         ..Default::default()
     };
+    let tombstone = match row.chunk_list_hash.clone() {
+        hash if hash.is_empty() => tombstone,
+        chunk_list_hash => {
+            v1::UploadRow { chunk_list_hash, chunks: row.chunks, bytes: row.bytes, ..tombstone }
+        }
+    };
     ctx.put::<Uploads>(&id, &tombstone);
     ctx.delete::<UploadsByActivity>(&(row.active_ms, id));
     let position = ctx.position;

@@ -8,12 +8,10 @@ use bytes::Bytes;
 use chunk_format::keys::VersionBinding;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, DfsError, ErrorCode, FileId, RealmId, Secret, UploadId};
+use dfs_types::{BucketId, DfsError, ErrorCode, FileId, Secret, UploadId};
 use metadata_core::apply::dry_run;
 use metadata_core::authz::Authorized;
 use metadata_core::query::{self, UploadView};
-use metadata_core::rows::ChunkKey;
-use metadata_core::rows::pages::entries;
 use prost::Message as _;
 use zeroize::Zeroizing;
 
@@ -114,35 +112,6 @@ impl Session {
             Some(keys) => Ok(keys.clone()),
             None => self.upload_keys(&target.view, target.row.id, &target.row),
         }
-    }
-
-    /// Proposes the command that makes a version of a deferred upload.
-    ///
-    /// # Errors
-    /// `chunks_missing` if chunk servers have lost some of its chunks. Nothing is changed then.
-    pub(super) async fn commit_deferred(
-        &self,
-        mutation: &Option<v1::Mutation>,
-        target: &UploadTarget,
-        command: v1::BeginDeferred,
-    ) -> Result<v1::CommandResult, DfsError> {
-        let UploadTarget { row, view, .. } = target;
-        if let Some(page) = &command.page
-            && self.may_have_lost_copies(view)?
-        {
-            let realm = RealmId::from_slice(&row.realm_id)?;
-            let trial = self.command(mutation, Kind::BeginDeferred(command.clone()))?;
-            // If the command is refused, apply says why.
-            let chunks = dry_run(view, view.position(), trial).map_or(Ok(Vec::new()), |state| {
-                let keys = entries(&page.clear)
-                    .into_iter()
-                    .flatten()
-                    .map(|entry| ChunkKey { realm, chunk: entry.chunk });
-                keys.filter_map(|key| query::chunk(&state, key).transpose()).collect()
-            })?;
-            self.must_have_copies(row, view, &chunks).await?;
-        }
-        self.propose(mutation, Kind::BeginDeferred(command)).await
     }
 
     fn open_deferral(&self, view: &StateView, id: UploadId, bytes: &Bytes) -> Result<v1::Deferral, DfsError> {

@@ -7,14 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
 use dfs_types::error::{ChunkNeed, Need};
 use dfs_types::{DfsError, ErrorCode, Position, RealmId, UploadId};
+use metadata_core::apply::dry_run;
 use metadata_core::authz::Authorized;
 use metadata_core::query::{self, ChunkView, UploadView};
 use metadata_core::rows::ChunkKey;
+use metadata_core::rows::pages::entries;
 use replica_manager::{NodeTable, Unconfirmed};
 use tokio::time::Instant;
 
+use super::deferred::UploadTarget;
 use crate::handlers::nodes::seam::view_of;
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
@@ -27,21 +31,42 @@ impl Session {
         Ok(!self.parts().registry.is_sure_of_all() || query::has_lost_chunks(view)?)
     }
 
-    /// Checks the chunks of a deferred upload before its commit. `chunks` is what its page would make of them.
+    /// Checks the chunks of a page that comes with its commit. `commit` is the command that has both.
     ///
     /// # Errors
     /// `chunks_missing` if chunk servers have lost some of them.
     pub(super) async fn must_have_copies(
         &self,
-        row: &v1::UploadRow,
-        view: &StateView,
-        chunks: &[ChunkView],
+        mutation: &Option<v1::Mutation>,
+        UploadTarget { row, view, .. }: &UploadTarget,
+        commit: &Kind,
     ) -> Result<(), DfsError> {
+        let page = match commit {
+            Kind::BeginDeferred(deferred) => deferred.page.as_ref(),
+            Kind::CommitUpload(commit) => commit.last_page.as_deref(),
+            _ => None,
+        };
+        let Some(page) = page else { return Ok(()) };
+        if !self.may_have_lost_copies(view)? {
+            return Ok(());
+        }
+        let realm = RealmId::from_slice(&row.realm_id)?;
+        let trial = self.command(mutation, commit.clone())?;
+        // If the command is refused, apply says why.
+        let chunks: Vec<ChunkView> =
+            dry_run(view, view.position(), trial).map_or(Ok(Vec::new()), |state| {
+                let keys = entries(&page.clear)
+                    .into_iter()
+                    .flatten()
+                    .map(|entry| ChunkKey { realm, chunk: entry.chunk });
+                keys.filter_map(|key| query::chunk(&state, key).transpose()).collect()
+            })?;
         let min_ack = row.policy.unwrap_or_default().min_ack as usize;
         let table = Arc::new(NodeTable::load(self.replicas(), view)?);
-        let unconfirmed = self.replicas().confirm_copies(&table, &view_of(view), chunks, min_ack).await;
-        let lost =
-            (0..).zip(chunks).filter(|(_, chunk)| unconfirmed.is_lost(chunk, min_ack, view.position()));
+        let unconfirmed = self.replicas().confirm_copies(&table, &view_of(view), &chunks, min_ack).await;
+        let lost = (page.first_index..)
+            .zip(&chunks)
+            .filter(|(_, chunk)| unconfirmed.is_lost(chunk, min_ack, view.position()));
         let lost: Vec<_> = lost.map(|(index, _)| ChunkNeed { index, need: Need::Send }).collect();
         if lost.is_empty() { Ok(()) } else { Err(lost_chunks(lost)) }
     }

@@ -7,6 +7,8 @@ pub(crate) mod stalled_nodes;
 mod stripes;
 pub(crate) mod transaction;
 
+mod chunk_list;
+mod chunk_secrets;
 mod deferred;
 mod degraded_stripe;
 mod full_nodes;

@@ -103,18 +103,24 @@ impl Session {
             return Err(DfsError::new(ErrorCode::UploadNotFound, text));
         }
         let page = self.page_of(&target, request.first_index, &request.chunks)?;
+        if request.check_secrets {
+            self.check_secrets(&target, &page, &request.chunks).await?;
+        }
         let kind = match target.deferred {
             Some(deferred) => Kind::BeginDeferred(v1::BeginDeferred { page: Some(page), ..deferred }),
             None => Kind::AppendPage(page),
         };
         let result = self.propose(&request.mutation, kind).await?;
+        if result.replayed {
+            self.must_have_page(id, request.first_index, &request.chunks).await?;
+        }
         let chunks = request.chunks.iter().filter_map(|chunk| ChunkId::from_slice(&chunk.chunk_id).ok());
         self.parts().registry.stored(id, chunks);
         Ok(v1::CommitPosition { position: result.position })
     }
 
-    /// The page with all chunks of a deferred upload. None if it has no content.
-    pub(super) fn only_page(
+    /// The page that comes with the end of an upload, behind those that it has. None if there are no chunks.
+    pub(super) fn last_page(
         &self,
         target: &UploadTarget,
         chunks: &[v1::PageChunk],
@@ -123,7 +129,7 @@ impl Session {
             return Ok(None);
         }
         check_length(chunks)?;
-        self.page_of(target, 0, chunks).map(Some)
+        self.page_of(target, target.row.chunks, chunks).map(Some)
     }
 
     fn page_of(

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 
 use chunk_format::customer_key;
 use chunk_format::keys::VersionBinding;
-use chunk_format::page::PagesHasher;
 use chunk_format::root::{Root, seal_root};
 use dfs_proto::v1;
 use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{
-    MAX_CONTENT_TYPE_BYTES, MAX_MULTIPARTS_OF_USER, MAX_PAGES_PER_VERSION, MAX_USER_METADATA_BYTES,
-    MAX_VERSION_BYTES, chunk_bytes_at,
+    MAX_CONTENT_TYPE_BYTES, MAX_MULTIPARTS_OF_USER, MAX_USER_METADATA_BYTES, MAX_VERSION_BYTES,
+    chunk_bytes_at,
 };
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, UploadId};
+use metadata_core::apply::{RELEASE_0_12, require_level};
 use metadata_core::authz::{Action, Authorized, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query::UploadView;
-use metadata_core::rows::{self, pages::Pages};
 use metadata_core::{policy, query};
 
+use super::chunk_list::{ManifestDigest, named_by};
 use super::deferred::{UploadTarget, content_of};
 use super::multipart::check_level;
 use crate::handlers::files::labels::seal_etag;
@@ -28,8 +28,6 @@ use crate::handlers::files::read::compression_unsupported;
 use crate::pipeline::session::{Session, UploadKeys};
 use crate::raft::StateView;
 
-/// Pages read from the state at a time.
-const PAGES_AT_ONCE: usize = 16;
 /// The length of the time at the beginning of an id, as in a UUIDv7.
 const TIME_BYTES: usize = 6;
 
@@ -40,14 +38,6 @@ pub(super) struct Facts {
     pub content_type: String,
     pub user_metadata: BTreeMap<String, String>,
     pub etag: Option<v1::EntityTag>,
-}
-
-/// The pages of a version, as its root describes them.
-struct Manifest {
-    chunks: u32,
-    size: u64,
-    pages: u32,
-    hash: [u8; 32],
 }
 
 /// Bounds of the metadata that is sealed beside the content.
@@ -320,6 +310,7 @@ impl Session {
                 })
                 .collect(),
             created_unix_ms: row.created_unix_ms,
+            takes_last_page: require_level(&view, RELEASE_0_12).is_ok(),
             position: view.position().0,
         })
     }
@@ -341,7 +332,8 @@ impl Session {
             }
         };
         self.locks_are_there(request.lock.as_ref())?;
-        let (deferral, chunks) = content_of(&request.deferred);
+        let named = named_by(&request)?;
+        let (deferral, deferred_chunks) = content_of(&request.deferred);
         let mut target = self.upload_target(id, deferral).await?;
         let deferred = target.deferred.take();
         let UploadTarget { row, view, .. } = &target;
@@ -352,43 +344,44 @@ impl Session {
             ));
         }
         let open = row.state() == v1::UploadState::Open;
-        let page = if deferred.is_some() { self.only_page(&target, chunks)? } else { None };
+        let chunks = if deferred.is_some() { deferred_chunks } else { &request.last_page[..] };
+        let page = if open { self.last_page(&target, chunks)? } else { None };
         let commit = if open {
-            let has = match &page {
-                Some(_) => (chunks.len() as u32, chunks.iter().map(|chunk| chunk.size).sum()),
-                None => (row.chunks, row.bytes),
-            };
-            if has != (request.chunks, request.size) {
+            let keys = self.keys_of(&target)?;
+            let mut digest = self.digest_of(view, row, &keys.key).await?;
+            page.iter().for_each(|page| digest.add_new(page, chunks));
+            if (digest.chunks, digest.size) != (request.chunks, request.size) {
                 return Err(DfsError::new(
                     ErrorCode::ManifestMismatch,
                     format!(
                         "the pages hold {} chunks of {} bytes, the commit says {} of {}",
-                        has.0, has.1, request.chunks, request.size
+                        digest.chunks, digest.size, request.chunks, request.size
                     ),
                 ));
             }
+            named.iter().try_for_each(|named| digest.must_be(named))?;
             let (content_type, etag) = (request.content_type, request.etag);
             let sealed_tags = self.seal_tags_of_upload(row, &request.tags.into_iter().collect())?;
             let mut facts = Facts { content_hash, content_type, user_metadata, etag };
             let edit = self.edit_of(&target, page.as_ref(), request.edit.as_ref(), &mut facts).await?;
-            let saved_bytes = match &page {
-                Some(_) => chunks.iter().map(|chunk| chunk.size - chunk.stored_size()).sum(),
-                None => row.saved_bytes,
-            };
-            check_compression(saved_bytes, &facts.user_metadata)?;
-            let commit = if deferred.is_some() {
-                let mut hasher = PagesHasher::new();
-                page.iter().for_each(|page| hasher.page(&page.clear, &page.sealed));
-                let (pages, hash) = (u32::from(page.is_some()), hasher.finish());
-                let manifest = Manifest { chunks: has.0, size: has.1, pages, hash };
-                self.seal_commit(self.keys_of(&target)?, manifest, facts)?
-            } else {
-                self.commit_of(view.clone(), id, row, facts).await?
-            };
-            v1::CommitUpload { sealed_tags, edit, ..commit }
+            let saved_bytes: u64 = chunks.iter().map(|chunk| chunk.size - chunk.stored_size()).sum();
+            check_compression(row.saved_bytes + saved_bytes, &facts.user_metadata)?;
+            if deferred.is_none() {
+                self.must_have_its_chunks(id, row, view).await?;
+                if let Some(page) = &page {
+                    self.check_secrets(&target, page, chunks).await?;
+                }
+            }
+            v1::CommitUpload { sealed_tags, edit, ..self.seal_commit(keys, digest, facts)? }
         } else {
             // The upload has ended. Apply answers as it did the first time, or says that the upload has ended.
-            v1::CommitUpload { sealed_root: vec![0; 64].into(), ..Default::default() }
+            v1::CommitUpload {
+                chunks: request.chunks,
+                size: request.size,
+                chunk_list_hash: named.map(|hash| hash.to_vec().into()).unwrap_or_default(),
+                sealed_root: vec![0; 64].into(),
+                ..Default::default()
+            }
         };
         let commit = v1::CommitUpload {
             upload_id: id.to_vec().into(),
@@ -397,13 +390,14 @@ impl Session {
             lock: request.lock,
             ..commit
         };
-        let result = match deferred {
+        let kind = match deferred {
             Some(deferred) => {
-                let command = v1::BeginDeferred { page, end: Some(End::Commit(commit)), ..deferred };
-                self.commit_deferred(&request.mutation, &target, command).await?
+                Kind::BeginDeferred(v1::BeginDeferred { page, end: Some(End::Commit(commit)), ..deferred })
             }
-            None => self.propose(&request.mutation, Kind::CommitUpload(commit)).await?,
+            None => Kind::CommitUpload(v1::CommitUpload { last_page: page.map(Box::new), ..commit }),
         };
+        self.must_have_copies(&request.mutation, &target, &kind).await?;
+        let result = self.propose(&request.mutation, kind).await?;
         if open {
             crate::telemetry::upload_committed(row.created_unix_ms, self.operations.unix_millis());
         }
@@ -411,7 +405,7 @@ impl Session {
         Ok(self.commit_response(&row.bucket_id, &row.key, result))
     }
 
-    /// If the commit is an edit, `facts` get what it inherits. `page` is that of a deferred upload.
+    /// If the commit is an edit, `facts` get what it inherits. `page` comes with the commit.
     async fn edit_of(
         &self,
         UploadTarget { row, view, .. }: &UploadTarget,
@@ -462,16 +456,15 @@ impl Session {
         facts: Facts,
     ) -> Result<v1::CommitUpload, DfsError> {
         self.must_have_its_chunks(id, row, &view).await?;
-        let (pages, scanned) = (row.pages, view.clone());
-        let hash = self.scan(move |_| hash_pages(&scanned, id, pages)).await?;
-        let manifest = Manifest { chunks: row.chunks, size: row.bytes, pages, hash };
-        self.seal_commit(self.upload_keys(&view, id, row)?, manifest, facts)
+        let keys = self.upload_keys(&view, id, row)?;
+        let digest = self.digest_of(&view, row, &keys.key).await?;
+        self.seal_commit(keys, digest, facts)
     }
 
     fn seal_commit(
         &self,
         UploadKeys { kek, key, bound }: UploadKeys,
-        manifest: Manifest,
+        manifest: ManifestDigest,
         facts: Facts,
     ) -> Result<v1::CommitUpload, DfsError> {
         let id = bound.upload;
@@ -480,7 +473,7 @@ impl Session {
             chunks: manifest.chunks,
             pages: manifest.pages,
             pages_upload: id,
-            pages_hash: manifest.hash,
+            pages_hash: manifest.pages_hash.finish(),
             content_hash: facts.content_hash,
             content_type: facts.content_type,
             user_metadata: facts.user_metadata,
@@ -500,6 +493,8 @@ impl Session {
             parts_replaced: 0,
             origin: None,
             edit: None,
+            chunk_list_hash: manifest.chunk_list.finish().to_vec().into(),
+            last_page: None,
         })
     }
 
@@ -540,26 +535,4 @@ fn file_written_to(
     // An upload link always makes a new file.
     let head = query::upload_head(kv, row)?.filter(|_| !viewer.has_link());
     Ok(head.map_or_else(|| row.file_id.clone(), |head| head.file_id))
-}
-
-/// The hash over all pages that the root keeps.
-fn hash_pages(kv: &dyn KvRead, id: UploadId, pages: u32) -> Result<[u8; 32], DfsError> {
-    let mut hasher = PagesHasher::new();
-    let (mut after, mut seen) = (None, 0u32);
-    loop {
-        let batch = rows::scan::<Pages>(kv, &id, after.as_ref(), PAGES_AT_ONCE)?;
-        let Some((last, _)) = batch.last() else { break };
-        after = Some(*last);
-        for (_, page) in &batch {
-            hasher.page(&page.clear, &page.sealed);
-            seen += 1;
-        }
-    }
-    if seen != pages || pages > MAX_PAGES_PER_VERSION {
-        return Err(DfsError::new(
-            ErrorCode::ManifestMismatch,
-            format!("{seen} pages are there, {pages} were appended"),
-        ));
-    }
-    Ok(hasher.finish())
 }

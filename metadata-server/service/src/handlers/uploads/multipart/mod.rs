@@ -18,7 +18,8 @@ use metadata_core::authz::S3Action;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
-use super::deferred::content_of;
+use super::chunk_list::hash_of_chunks;
+use super::deferred::{UploadTarget, content_of};
 use crate::handlers::buckets::access::owner_of_all;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::files::labels::{part_label, shown_part};
@@ -94,10 +95,18 @@ impl Session {
         };
         let kind = match target.deferred.take() {
             Some(deferred) => {
-                let (page, end) = (self.only_page(&target, chunks)?, Some(End::Part(part)));
+                let (page, end) = (self.last_page(&target, chunks)?, Some(End::Part(part)));
                 Kind::BeginDeferred(v1::BeginDeferred { page, end, ..deferred })
             }
-            None => Kind::PutPart(part),
+            None => {
+                // The caller takes the upload for deferred, but another request has appended a page.
+                let UploadTarget { row, view, .. } = &target;
+                if !chunks.is_empty() && row.state() == v1::UploadState::Open {
+                    let keys = self.keys_of(&target)?;
+                    self.digest_of(view, row, &keys.key).await?.must_be(&hash_of_chunks(chunks))?;
+                }
+                Kind::PutPart(part)
+            }
         };
         let result = self.propose(&request.mutation, kind).await?;
         self.parts().registry.upload_over(id);
