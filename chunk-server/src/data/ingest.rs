@@ -16,6 +16,7 @@ use tokio::time::Instant;
 use crate::blocking::BlockingPool;
 use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt as _, ChunkWriter};
 use crate::telemetry;
+use crate::upkeep::quarantine_if_damaged;
 
 /// The writing end of one chunk. Holds at most two batches: one being written, one arriving.
 pub struct Ingest {
@@ -39,11 +40,14 @@ pub struct Target {
 /// These block, so they run on the pool.
 impl Target {
     /// Raises the epoch of the chunk, if the store has a good copy. False: its bytes are needed.
+    ///
+    /// The copy is read and hashed, because a receipt for a rotten one would make the writer drop its good bytes.
     pub fn touch_if_held(&self) -> Result<bool, DfsError> {
         match self.store.get(&self.key)? {
             // If the length is another one, the header is wrong.
             Some(meta) if !meta.quarantined && meta.sealed_length == self.sealed_length => {
-                Ok(self.store.touch(&self.key, self.epoch)?)
+                Ok(!quarantine_if_damaged(&*self.store, &self.key)?
+                    && self.store.touch(&self.key, self.epoch)?)
             }
             _ => Ok(false),
         }

@@ -4,8 +4,8 @@
 //!
 //! - `seam`, `node_control`: what it needs. `settings`, `manager`: how it is made.
 //! - `registration`, `heartbeat`: what nodes tell it. [`node_registry`]: what it remembers of that.
-//! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`: how it addresses nodes,
-//!   and checks what they say. Puts and reads use these too.
+//! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`, `sole_copies`: how it
+//!   addresses nodes, and checks what they say. Puts and reads use these too.
 //! - `workers`: the background work of one leadership.
 //! - `status`, `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`, `removal`, `repair_events`: what it tells operators.
 
@@ -31,6 +31,7 @@ mod seam;
 mod settings;
 mod shard_receipts;
 mod silence;
+mod sole_copies;
 mod status;
 mod telemetry;
 mod workers;

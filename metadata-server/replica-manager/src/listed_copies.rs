@@ -35,14 +35,15 @@ pub struct Unconfirmed {
 impl Unconfirmed {
     /// How many copies count and are surely on nodes that answer now.
     pub fn present(&self, table: &NodeTable, chunk: &ChunkView) -> usize {
-        let is_there = |key, copy: &CopyView| {
-            let named = (copy.holder.number, key);
-            copy.counts()
-                && table.holder(copy).is_some_and(|at| at.alive && !at.row.distrusted)
-                && !self.gone.contains(&named)
-                && !self.unknown.contains(&named)
-        };
-        chunk.copies_where(is_there) as usize
+        chunk.copies_where(|key, copy| self.is_there(table, key, copy)) as usize
+    }
+
+    pub(crate) fn is_there(&self, table: &NodeTable, key: ChunkKey, copy: &CopyView) -> bool {
+        let named = (copy.holder.number, key);
+        copy.counts()
+            && table.holder(copy).is_some_and(|at| at.alive && !at.row.distrusted)
+            && !self.gone.contains(&named)
+            && !self.unknown.contains(&named)
     }
 
     /// Whether fewer than `min_ack` copies are left, because others are doubted or nodes say that they do not have theirs.

@@ -145,7 +145,7 @@ impl Session {
         Ok(v1::PlanChunksResponse { secrets, plans, position: view.position().0 })
     }
 
-    /// Those of the chunks, with their lengths, of which enough nodes surely have a copy now.
+    /// Those of the chunks, with their lengths, of which enough nodes surely have a good copy now.
     async fn stored_already(
         &self,
         table: &Arc<NodeTable>,
@@ -174,9 +174,8 @@ impl Session {
             }
             listed.push(have);
         }
-        let unconfirmed = self.replicas().confirm_copies(table, &view_of(view), &listed, min_ack).await;
-        let stored = listed.iter().filter(|have| unconfirmed.present(table, have) >= min_ack);
-        Ok(stored.map(|have| (have.key.chunk, have.sealed_length)).collect())
+        let stored = self.replicas().safe_to_deduplicate(table, &view_of(view), &listed, min_ack).await;
+        Ok(stored.into_iter().map(|have| (have.key.chunk, have.sealed_length)).collect())
     }
 
     /// Checks the caller again if no majority has heard this leader lately. Then another one may lead, and may have revoked
