@@ -1,4 +1,4 @@
-//! A metadata server with a disk that other programs fill up.
+//! A metadata server with a disk that other programs fill up. `small_disk.rs` fills one with metadata.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -27,16 +27,16 @@ const PAGE_BYTES: u64 = 4096;
 const SOON: Duration = Duration::from_secs(20);
 
 /// Mounts a new file system over a folder and moves the content of the folder onto it.
-struct Mount {
+pub(super) struct Mount {
     at: PathBuf,
 }
 
 impl Mount {
-    fn over(at: &Path) -> Result<Self> {
+    pub(super) fn over(at: &Path, bytes: u64) -> Result<Self> {
         let aside = at.with_extension("aside");
         std::fs::rename(at, &aside)?;
         std::fs::create_dir(at)?;
-        let size = format!("size={DISK_BYTES},mode=0700");
+        let size = format!("size={bytes},mode=0700");
         run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(at))
             .context("this scenario mounts a small disk: run it as root")?;
         let mount = Self { at: at.to_owned() };
@@ -49,13 +49,13 @@ impl Mount {
         self.at.join("filler")
     }
 
-    fn free(&self) -> Result<u64> {
+    pub(super) fn free(&self) -> Result<u64> {
         let stat = rustix::fs::statvfs(&self.at)?;
         Ok(stat.f_bavail * stat.f_frsize)
     }
 
     /// Fills the disk up to the last `left` bytes.
-    fn fill(&self, left: u64) -> Result<()> {
+    pub(super) fn fill(&self, left: u64) -> Result<()> {
         let file = std::fs::OpenOptions::new().create(true).append(true).open(self.filler())?;
         let mut left = left;
         loop {
@@ -97,7 +97,7 @@ fn metadata_disk_full(context: &Context) -> Result<()> {
         .find(|process| process.id != leader)
         .context("a follower")?;
     cluster.stop_process(&victim.id)?;
-    let disk = Mount::over(&victim.data_dir)?;
+    let disk = Mount::over(&victim.data_dir, DISK_BYTES)?;
     cluster.start_process(&victim.id)?;
     let outcome = story(context, &cluster, &victim.id, &disk).with_context(|| cluster.log_tails(12));
     // Before its disk goes.

@@ -2,14 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
+use dfs_types::limits::{DISK_LOOK_MS, MIB};
 use openraft::ServerState;
 use tokio::sync::watch;
+use tokio::time::sleep;
 
 use super::api::{Leadership, SNAPSHOT_LOG_BYTES};
 use super::handle::millis_since_quorum;
 use super::members::membership::Membership;
 use super::network::peers::Peers;
+use super::space::{NEAR_BYTES, Space, log_allowance};
 use super::storage::log_store::LogStore;
 use super::storage::state_store::{Progress, StateStore};
 use super::types::Raft;
@@ -52,12 +56,13 @@ pub(super) async fn watch_lead(
 
 /// Takes a snapshot when the log has grown by many bytes in few entries, and forgets peers that are not members any
 /// more.
-pub(super) async fn tidy(raft: Raft, log: LogStore, state: Arc<StateStore>, peers: Peers) {
+pub(super) async fn tidy(raft: Raft, log: LogStore, state: Arc<StateStore>, peers: Peers, space: Arc<Space>) {
     let mut progress = state.progress();
     let mut at_last = log.appended_bytes();
     let mut members = None;
     while progress.changed().await.is_ok() {
-        if log.appended_bytes() - at_last > SNAPSHOT_LOG_BYTES {
+        let allowance = space.room().map_or(u64::MAX, |room| log_allowance(&room));
+        if log.appended_bytes() - at_last > SNAPSHOT_LOG_BYTES.min(allowance) {
             at_last = log.appended_bytes();
             if raft.trigger().snapshot().await.is_err() {
                 return;
@@ -69,6 +74,20 @@ pub(super) async fn tidy(raft: Raft, log: LogStore, state: Arc<StateStore>, peer
             let ids: BTreeSet<u64> = membership.nodes().map(|(id, _)| *id).collect();
             peers.keep_only(&ids);
         }
+    }
+}
+
+/// Waits until it is time to look again at a disk that has `spare` bytes above its reserve: for a second, or until the log has
+/// grown by a part of these bytes.
+pub(super) async fn until_next_look(log: &LogStore, state: &StateStore, spare: Option<u64>) {
+    let grown = async {
+        let step = (spare.filter(|spare| *spare < NEAR_BYTES)? / 8).max(MIB);
+        let goal = log.appended_bytes() + step;
+        state.progress().wait_for(|_| log.appended_bytes() >= goal).await.ok().map(drop)
+    };
+    tokio::select! {
+        () = sleep(Duration::from_millis(DISK_LOOK_MS)) => {}
+        Some(()) = grown => {}
     }
 }
 

@@ -301,7 +301,10 @@ impl Consensus {
     /// server leads.
     pub fn short_of_room(&self) -> Option<(String, v1::DiskRoom)> {
         let local = &self.inner.local;
-        match local.space.room() {
+        // Commands that wait were admitted already. Each is written to the log and to the state.
+        let admitted = 2 * self.inner.proposer.waiting_bytes();
+        match local.space.room().map(|room| v1::DiskRoom { free: room.free.saturating_sub(admitted), ..room })
+        {
             Some(room) if is_short(&room) => Some((local.name.clone(), room)),
             _ => self.inner.rooms.short(Instant::now()),
         }

@@ -13,6 +13,7 @@
 //! - [`format`](mod@format): the bytes of what is stored and sent
 //! - [`network`]: calls to the other members, and theirs
 //! - [`transfer`]: snapshots on their way to a member; [`retention`]: keeps the log for it
+//! - [`reclaim`]: frees the space of what was deleted
 //! - [`members`]: who the members are, who may lead, and who has lost something
 //! - [`recovery`]: a new group out of an old state, and backups
 //! - [`idle`]: since when only time has passed
@@ -38,6 +39,7 @@ mod own_state;
 mod proposer;
 mod read_index;
 mod reader;
+mod reclaim;
 mod recovery;
 mod retention;
 pub mod space;

@@ -106,6 +106,10 @@ impl Proposer {
         self.waiting.commands.load(Ordering::Relaxed)
     }
 
+    pub fn waiting_bytes(&self) -> u64 {
+        self.waiting.bytes.load(Ordering::Relaxed)
+    }
+
     pub async fn propose(&self, command: v1::Command, deadline: Instant) -> Answer {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {

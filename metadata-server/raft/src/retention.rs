@@ -8,6 +8,9 @@
 //! take more than `log_retention_bytes`, or more than half of the room above the disk's reserve. A larger state
 //! takes longer to send, so by default that setting grows with it.
 //!
+//! The disk limits the log too (`log_allowance` in `space/thresholds.rs`). If the log is larger, fewer than `keep_entries` stay,
+//! and a snapshot is taken for the purge.
+//!
 //! Owner: [`Retention::run`], one task per member. openraft's own purging is off.
 
 use std::collections::BTreeMap;
@@ -23,6 +26,7 @@ use tokio::time::{Instant, sleep};
 
 use super::api::RaftSettings;
 use super::network::hello::Greeter;
+use super::space::spare;
 use super::storage::exports::Export;
 use super::storage::log_store::LogStore;
 use super::storage::state_store::StateStore;
@@ -32,6 +36,8 @@ use super::types::{LogId, Raft, RaftMetrics};
 const POLL: Duration = Duration::from_secs(2);
 /// A hold and an export last so long without a sign of their member: enough for a reboot.
 const GRACE: Duration = Duration::from_secs(600);
+/// Beside the write buffers.
+const LEAST_FREE_BYTES: u64 = 1 << 20;
 
 /// By raft id: what each other member that answers has said, learners included.
 type Answers = BTreeMap<u64, v1::HelloResponse>;
@@ -75,7 +81,12 @@ impl Retention {
             let is_new = std::mem::replace(&mut seen, now.snapshot) != now.snapshot;
             let purged = self.log.bounds().purged.map(|id| id.index);
             let snapshot = now.snapshot.filter(|id| Some(*id) > self.of_start);
-            let wanted = snapshot.and_then(|id| id.index.checked_sub(self.keep_entries)).max(purged);
+            let (excess, flushed) = (self.excess().await, now.snapshot.map(|id| id.index));
+            if excess > flushed && self.raft.trigger().snapshot().await.is_err() {
+                return;
+            }
+            let by_count = snapshot.and_then(|id| id.index.checked_sub(self.keep_entries));
+            let wanted = by_count.max(excess.min(flushed)).max(purged);
             let answers = self.ask(&now).await;
             self.note(&now, &answers, wanted.unwrap_or(0));
             self.set_erase_ceiling(&now, &answers);
@@ -90,6 +101,17 @@ impl Retention {
                 return;
             }
         }
+    }
+
+    /// See [`LogStore::excess`]. None also if there is no space even for the flush and the write that a purge takes.
+    async fn excess(&self) -> Option<u64> {
+        self.greeter.space.room().filter(|room| room.free >= LEAST_FREE_BYTES)?;
+        let log = self.log.clone();
+        let look = move || {
+            log.free_purged();
+            log.excess()
+        };
+        tokio::task::spawn_blocking(look).await.ok()?
     }
 
     /// Only the leader decides that erasures wait (`storage/erasure.rs`). While there is none, a wait can end but not begin.
@@ -184,7 +206,8 @@ fn retention_limit(setting: Option<u64>, state_bytes: u64) -> u64 {
 /// Whether a hold counts that keeps so many bytes in the log.
 fn may_retain(bytes: u64, max_bytes: u64, room: Option<v1::DiskRoom>) -> bool {
     // What is retained is not free any more, so this is half of what there would be without it.
-    bytes < max_bytes && room.is_none_or(|room| bytes <= room.free.saturating_sub(room.reserve))
+    // Near the reserve a little is retained all the same: a member whose disk is as full has no space for a snapshot.
+    bytes < max_bytes && room.is_none_or(|room| bytes <= spare(&room).max(room.reserve / 4))
 }
 
 #[cfg(test)]
@@ -202,6 +225,7 @@ mod tests {
         let room = |free| Some(v1::DiskRoom { free, total: 1000, reserve: 100 });
         assert!(may_retain(50, 51, room(150)) && may_retain(50, 51, None));
         assert!(!may_retain(50, 50, room(1000)) && !may_retain(50, 51, room(149)));
+        assert!(may_retain(25, 51, room(90)) && !may_retain(26, 51, room(90)));
         assert!(!may_retain(0, 0, None), "0 turns retention off");
     }
 }

@@ -41,6 +41,7 @@ use super::network::service::Local;
 use super::proposer::Proposer;
 use super::read_index::ReadIndex;
 use super::reader::Reader;
+use super::reclaim;
 use super::retention::Retention;
 use super::storage::machine::{Machine, MetadataMachine};
 use super::storage::open::{OpenError, Opened, found_damage, mark_lost, open};
@@ -251,7 +252,19 @@ impl Consensus {
             )),
             begin(check_quorum::watch(raft.clone(), greeter.clone(), leaving.clone())),
             begin(watch_lead(raft.clone(), Arc::clone(&state), leads, Arc::clone(&membership))),
-            begin(tidy(raft.clone(), log.clone(), Arc::clone(&state), peers.clone())),
+            begin(tidy(
+                raft.clone(),
+                log.clone(),
+                Arc::clone(&state),
+                peers.clone(),
+                Arc::clone(&settings.space),
+            )),
+            begin(reclaim::run(
+                log.clone(),
+                Arc::clone(&state),
+                Arc::clone(&settings.space),
+                options.damage.clone(),
+            )),
             begin(Retention::new(raft.clone(), greeter.clone(), &settings).run()),
             begin(erase::run(raft.clone(), log.clone(), Arc::clone(&state), settings.erase_delay)),
             begin(stop_when_lost(raft.clone(), lost.subscribe())),

@@ -69,7 +69,7 @@ pub struct Settings {
     #[arg(long, value_name = "COUNT")]
     pub strangers_per_address: Option<usize>,
     /// If the disk with this server's log and state has less free space than this, the cluster takes no new data. 0
-    /// turns this off. Default: 1 GiB, or 2 % of a smaller disk
+    /// turns this off. Default: 2 % of the disk, between 512 MiB and 1 GiB, but at most an eighth of the disk
     #[arg(long, value_name = "BYTES")]
     pub reserve_bytes: Option<u64>,
     /// Length of the file `ballast` in the data directory. It is deleted when the disk is nearly full, so that the

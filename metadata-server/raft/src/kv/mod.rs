@@ -5,6 +5,7 @@ mod crash_tests;
 mod damage;
 mod deleted_content;
 mod fronts;
+mod headroom;
 mod hot_rows;
 mod new_ids;
 mod node_writes;
@@ -15,9 +16,11 @@ mod rocks;
 mod sizing;
 #[cfg(test)]
 mod suite;
+mod tombstones;
 
 pub use damage::Damage;
 pub(crate) use damage::is_damage;
+pub(crate) use headroom::{Headroom, buffered_bytes};
 pub(crate) use options::log_options;
 pub use options::{Compression, DatabaseCounters, StoreOptions, Trial};
 pub(crate) use rewrite::rewrite_tables;

@@ -1,6 +1,7 @@
 //! How both databases are tuned: small write buffers and one shared block cache. With the default cache they stay below
 //! 300 MiB together, whatever their size on disk. `sizing.rs` says what grows with the machine.
 
+use dfs_proto::v1::DiskRoom;
 use metadata_core::kv::Space;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
@@ -10,8 +11,10 @@ use rocksdb::{
 use server_kit::write_stalls::WriteStalls;
 
 use super::damage::Damage;
+use super::deleted_content::Relocation;
+use super::headroom::Headroom;
+use super::parallel;
 use super::sizing::Sizing;
-use super::{deleted_content, parallel};
 
 /// How sorted tables and inline content are compressed on disk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -57,6 +60,8 @@ pub struct StoreOptions {
     /// How many files each database may keep open.
     open_files: i32,
     sizing: Sizing,
+    /// Holds from the opening of a state until its first look at its garbage.
+    pub(super) relocation: Relocation,
     /// The options of all databases are copies of this, and share its counters.
     base: Options,
     pub(super) trial: Trial,
@@ -87,9 +92,17 @@ impl StoreOptions {
             stalls: WriteStalls::default(),
             open_files: most_open_files(server_kit::open_files()),
             sizing: Sizing::new(parallel::cores(), block_cache_bytes),
+            relocation: Relocation::USUAL,
             base,
             trial: Trial::default(),
         }
+    }
+
+    /// The same for databases on this disk.
+    pub(crate) fn on_disk(self, room: &DiskRoom) -> Self {
+        let is_ample = Headroom::of(room).is_ample_for(room.total.saturating_sub(room.free));
+        let relocation = if is_ample { Relocation::USUAL } else { Relocation::NONE };
+        Self { sizing: self.sizing.on_disk(room.total), relocation, ..self }
     }
 
     /// The same for a measurement that changes something.
@@ -127,6 +140,9 @@ const KIB: usize = 1024;
 const MIB: usize = 1024 * KIB;
 /// Values of the inline space from this size on go to blob files, which compaction does not rewrite.
 const MIN_BLOB_BYTES: u64 = 512;
+/// RocksDB's defaults for the first level and for a table.
+const LEVEL_BYTES: usize = 256 * MIB;
+const TABLE_BYTES: usize = 64 * MIB;
 
 fn table(options: &StoreOptions) -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
@@ -156,7 +172,8 @@ fn database(options: &StoreOptions, create: bool) -> Options {
     db.set_max_subcompactions(options.sizing.subcompactions);
     db.set_keep_log_file_num(2);
     db.set_max_log_file_size(MIB);
-    db.set_max_manifest_file_size(4 * MIB);
+    db.set_max_manifest_file_size(options.sizing.fit(4 * MIB));
+    db.set_manifest_preallocation_size(options.sizing.fit(4 * MIB));
     db.set_paranoid_checks(true);
     // After a crash the last record may be incomplete. Damage anywhere before it ends the recovery there, and the
     // witness beside the log says whether acknowledged entries are missing.
@@ -180,30 +197,30 @@ fn most_open_files(limit: u64) -> i32 {
 /// and recovery does not notice them. The WAL that an older release left is read and flushed when the database is opened.
 pub(super) fn state_options(options: &StoreOptions, create: bool) -> Options {
     let mut db = database(options, create);
-    db.set_db_write_buffer_size(64 * MIB * options.sizing.buffer_factor);
+    db.set_db_write_buffer_size(options.sizing.fit(64 * MIB) * options.sizing.buffer_factor);
     // Without a WAL, only this keeps the families consistent with each other after a crash.
     db.set_atomic_flush(true);
     db
 }
 
 pub(super) fn blob_file_bytes(options: &StoreOptions) -> u64 {
-    (64 * MIB * options.sizing.buffer_factor) as u64
+    (options.sizing.fit(64 * MIB) * options.sizing.buffer_factor) as u64
 }
 
 pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescriptor> {
-    let factor = options.sizing.buffer_factor;
+    let (sizing, factor) = (options.sizing, options.sizing.buffer_factor);
     let mut small = Options::default();
     small.set_block_based_table_factory(&table(options));
     small.set_write_buffer_size(MIB);
     let mut state = Options::default();
     state.set_block_based_table_factory(&table(options));
-    state.set_write_buffer_size(16 * MIB * factor);
+    state.set_write_buffer_size(sizing.fit(16 * MIB) * factor);
     state.set_compression_type(options.compression.rocks());
     state.set_level_compaction_dynamic_level_bytes(true);
     // The first level is about as large as the flushed tables that are merged into it at once. A larger one
     // would be rewritten as a whole for a little new data.
-    state.set_max_bytes_for_level_base((64 * MIB * factor) as u64);
-    state.set_target_file_size_base(16 * MIB as u64);
+    state.set_max_bytes_for_level_base((sizing.fit(64 * MIB) * factor) as u64);
+    state.set_target_file_size_base(sizing.fit(16 * MIB) as u64);
     state.set_target_file_size_multiplier(options.sizing.table_multiplier);
     let mut inline = Options::default();
     let mut places = table(options);
@@ -213,7 +230,8 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
     inline.set_block_based_table_factory(&places);
     // All families are flushed together when one buffer is full, and this one fills first. With a small
     // buffer the tables of the state would be small too, and would be merged the more often.
-    inline.set_write_buffer_size(32 * MIB * factor);
+    inline.set_write_buffer_size(sizing.fit(32 * MIB) * factor);
+    inline.set_max_bytes_for_level_base(sizing.fit(LEVEL_BYTES) as u64);
     inline.set_compression_type(options.compression.rocks());
     inline.set_enable_blob_files(true);
     inline.set_min_blob_size(MIN_BLOB_BYTES);
@@ -221,9 +239,8 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
     // Sealed content does not compress; what surrounds it is in the tables.
     inline.set_blob_compression_type(DBCompressionType::None);
     inline.set_enable_blob_gc(true);
-    inline.set_blob_gc_age_cutoff(deleted_content::OLDEST);
-    // If half of what these have is garbage, their rows are merged for that alone.
-    inline.set_blob_gc_force_threshold(0.5);
+    inline.set_blob_gc_age_cutoff(options.relocation.oldest);
+    inline.set_blob_gc_force_threshold(options.relocation.garbage);
     // A merge moves the content of its rows out of the oldest blob files, even if nothing there was deleted. Ids begin
     // with the time. So if tables are small, a merge has only new rows, and their content is in new files.
     inline.set_target_file_size_base(MIB as u64);
@@ -238,15 +255,18 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
 /// were not removed yet. The family `default` has the vote and the bounds, and `entries` has the entries.
 pub(crate) fn log_options(options: &StoreOptions, create: bool) -> (Options, Vec<ColumnFamilyDescriptor>) {
     let mut db = database(options, create);
-    db.set_db_write_buffer_size(32 * MIB);
-    db.set_max_total_wal_size(64 * MIB as u64);
+    let sizing = options.sizing;
+    db.set_db_write_buffer_size(sizing.fit(32 * MIB));
+    db.set_max_total_wal_size(sizing.fit(64 * MIB) as u64);
     db.set_track_and_verify_wals_in_manifest(true);
     let mut small = Options::default();
     small.set_block_based_table_factory(&table(options));
     small.set_write_buffer_size(MIB);
     let mut entries = Options::default();
     entries.set_block_based_table_factory(&table(options));
-    entries.set_write_buffer_size(16 * MIB);
+    entries.set_write_buffer_size(sizing.fit(16 * MIB));
+    entries.set_max_bytes_for_level_base(sizing.fit(LEVEL_BYTES) as u64);
+    entries.set_target_file_size_base(sizing.fit(TABLE_BYTES) as u64);
     entries.set_compression_type(match options.compression {
         Compression::None => DBCompressionType::None,
         _ => DBCompressionType::Lz4,

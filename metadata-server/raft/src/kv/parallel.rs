@@ -9,7 +9,7 @@ use std::thread;
 const RANGES_PER_THREAD: usize = 16;
 
 /// From the first key up to the second, which is left out. None: no bound.
-pub(super) type KeyRange = (Option<Vec<u8>>, Option<Vec<u8>>);
+pub(crate) type KeyRange = (Option<Vec<u8>>, Option<Vec<u8>>);
 
 pub(super) fn cores() -> usize {
     thread::available_parallelism().map_or(1, NonZeroUsize::get)

@@ -24,14 +24,16 @@ use rocksdb::{
 use server_kit::write_stalls::WriteStalls;
 
 use super::damage::{Damage, is_damage};
-use super::deleted_content::DeletedContent;
+use super::deleted_content::{DeletedContent, Relocation};
 use super::fronts::{Fronts, Moment};
+use super::headroom::{Headroom, buffered_bytes};
 use super::hot_rows::HotRows;
 use super::new_ids::{Gap, NewIds};
 use super::node_writes::NodeWrites;
 use super::options::{StoreOptions, blob_file_bytes, state_families, state_options};
 use super::parallel;
 use super::rewrite::rewrite_tables;
+use super::tombstones::Tables;
 
 /// The crate has no name for this property.
 const OLDEST_SNAPSHOT_SEQUENCE: &CStr = c"rocksdb.oldest-snapshot-sequence";
@@ -93,6 +95,7 @@ impl StateDb {
         let db = DB::open_cf_descriptors(&state_options(options, create), path, state_families(options))?;
         let mut opened = Self::of(db, path, options.damage.clone());
         opened.stalls = options.stalls.clone();
+        opened.deleted_content = DeletedContent::new(options.relocation);
         if options.trial.without_new_ids {
             opened.new_ids = None;
         }
@@ -123,7 +126,7 @@ impl StateDb {
             node_writes: NodeWrites::default(),
             chunk_journal: ChunkJournal::default(),
             new_ids: Some(NewIds::default()),
-            deleted_content: DeletedContent::default(),
+            deleted_content: DeletedContent::new(Relocation::USUAL),
             damage,
             stalls: WriteStalls::default(),
             directory,
@@ -354,16 +357,48 @@ impl StateDb {
         set_size(blob_file_bytes(options))
     }
 
+    /// The bytes that the next flush writes, at most.
+    pub(crate) fn buffered_bytes(&self) -> u64 {
+        Space::ALL.iter().map(|space| buffered_bytes(&self.db, self.cf(family(*space)))).sum()
+    }
+
     /// Begins to free the disk of the content of deleted small files, if that is much.
-    pub fn free_deleted_content(&self) {
-        if let Err(error) = self.deleted_content.look(&self.db, self.cf(family(Space::Inline))) {
-            tracing::warn!(%error, "cannot free the disk of the content of deleted small files");
-        }
+    pub(crate) fn free_deleted_content(&self, headroom: Headroom) -> std::io::Result<()> {
+        self.deleted_content.look(&self.db, self.cf(family(Space::Inline)), headroom)
+    }
+
+    fn tables(&self, space: Space) -> Result<Tables<'_>, KvError> {
+        let mut files = self.db.live_files().map_err(|error| self.failed(error))?;
+        files.retain(|table| table.column_family_name == family(space));
+        Ok(Tables { db: &self.db, family: self.cf(family(space)), space, files })
+    }
+
+    /// The steps for [`Self::compact_deletions`] that are due.
+    pub(crate) fn deletions(
+        &self,
+        space: Space,
+        headroom: Headroom,
+    ) -> Result<Vec<parallel::KeyRange>, KvError> {
+        self.tables(space)?.steps(headroom).map_err(|error| self.failed(error))
+    }
+
+    /// Frees the space of the deleted rows in a range. Blocks.
+    pub(crate) fn compact_deletions(
+        &self,
+        space: Space,
+        step: &parallel::KeyRange,
+        headroom: Headroom,
+    ) -> Result<(), KvError> {
+        // Nobody looks at it meanwhile.
+        drop(self.deleted_content.pause(&self.db, self.cf(family(Space::Inline))));
+        self.tables(space)?.compact(step, headroom);
+        Ok(())
     }
 
     /// Flushes, and copies the present state to `path`, which must not exist. The copy consists of hard links to files that
     /// never change.
     pub fn checkpoint(&self, path: &Path) -> Result<(), KvError> {
+        let _paused = self.deleted_content.pause(&self.db, self.cf(family(Space::Inline)));
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(path))
             .map_err(|error| self.failed(error))

@@ -13,7 +13,7 @@ use dfs_proto::v1::DiskRoom;
 use dfs_types::limits::DISK_REPORT_LIFETIME_MS;
 use tokio::time::Instant;
 
-use crate::space::is_short;
+use crate::space::{is_short, spare};
 
 struct Word {
     name: String,
@@ -46,6 +46,11 @@ impl DiskRooms {
     /// Forgets those that are not voters any more.
     pub fn keep_only(&self, voters: impl Fn(&u64) -> bool) {
         self.words().retain(|raft_id, _| voters(raft_id));
+    }
+
+    /// The least space above its reserve that a voter had.
+    pub fn least_spare(&self) -> Option<u64> {
+        self.words().values().map(|word| spare(&word.room)).min()
     }
 
     /// The first voter, by raft id, that said not too long ago that its disk is short of room.

@@ -1,23 +1,24 @@
 //! Once a second each member asks all other voters (Hello) what they have, what they remember of this member, how much
 //! room their disks have, what their clocks say, and which inconsistent rows they met. `rollback_guard.rs`,
 //! `disk_rooms.rs`, `wall_clocks.rs` and `agreement.rs` use the answers. Every member asks, not only the leader, so the next leader knows all this at once.
+//! While a disk is near its reserve and the log grows fast, they ask more often.
 //!
 //! Owner: [`ask`], one task per member.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::limits::DISK_LOOK_MS;
 use openraft::ServerState;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use super::agreement::{Verdict, judge};
 use super::disk_rooms::DiskRooms;
 use super::elections::answering;
 use super::rebuild::note_divergence;
+use crate::background::until_next_look;
 use crate::handle::millis_since_quorum;
 use crate::kv::Damage;
 use crate::network::hello::Greeter;
@@ -39,7 +40,7 @@ pub async fn ask(raft: Raft, greeter: Greeter, rooms: DiskRooms, state: Arc<Stat
             let why = "a majority of the members met other inconsistent rows than this one";
             note_divergence(&damage, &greeter.keys.data_dir, why);
         }
-        sleep(Duration::from_millis(DISK_LOOK_MS)).await;
+        until_next_look(&greeter.rollback_guard.log, &state, rooms.least_spare()).await;
     }
 }
 

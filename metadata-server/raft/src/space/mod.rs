@@ -9,21 +9,23 @@
 //! - Below the **full** threshold the server takes no entry at all. If it follows, the others commit without it. If it
 //!   leads, it hands the lead over (`members/stuck.rs`), and refuses every proposal if nobody can take it.
 //!
-//! None of this stops the member, and all of it ends when there is room again.
+//! What the databases have in their write buffers does not count as free, because their next flush takes it.
 //!
-//! Owner: one [`Space`] per server; its watch looks every second, the log before each append. Memory only.
+//! None of this stops the member, and all of it ends when there is room again. `retention.rs` and `reclaim.rs` make that room.
+//!
+//! Owner: one [`Space`] per server; its watch looks every second, and near the reserve each write does. Memory only.
 
 mod thresholds;
 mod volume;
 
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dfs_proto::v1;
-use dfs_types::limits::DISK_LOOK_MS;
+use dfs_types::limits::{DISK_LOOK_MS, MIB};
 use dfs_types::{DfsError, ErrorCode};
 use metrics::gauge;
 use server_kit::Shutdown;
@@ -31,11 +33,22 @@ use server_kit::write_stalls::WriteStalls;
 
 pub use thresholds::SpaceSettings;
 use thresholds::{Ballast, ballast, full_below, is_full, worst};
+pub(crate) use thresholds::{log_allowance, spare};
 use volume::DataDir;
 pub use volume::{Disk, Volume};
 
 /// ENOSPC as the system's library words it, in every locale that servers run in.
 const NO_ROOM: &str = "No space left on device";
+
+/// With less space above the reserve, writes can use it up between two looks of the watch.
+pub(crate) const NEAR_BYTES: u64 = 512 * MIB;
+
+/// The databases of a member.
+#[derive(Clone, Copy)]
+pub(crate) enum Database {
+    Log,
+    State,
+}
 
 pub struct Space {
     volume: Option<Box<dyn Volume>>,
@@ -43,7 +56,10 @@ pub struct Space {
     settings: SpaceSettings,
     seen: Mutex<Option<v1::DiskRoom>>,
     full: AtomicBool,
-    critical: AtomicBool,
+    /// Each write looks at the disk first.
+    near: AtomicBool,
+    /// By [`Database`]: the bytes in its write buffers.
+    buffered: [AtomicU64; 2],
     /// Looks take turns: each may make or drop the ballast.
     looking: Mutex<()>,
     stalls: WriteStalls,
@@ -97,7 +113,8 @@ impl Space {
             settings: SpaceSettings::default(),
             seen: Mutex::default(),
             full: AtomicBool::new(false),
-            critical: AtomicBool::new(false),
+            near: AtomicBool::new(false),
+            buffered: Default::default(),
             looking: Mutex::new(()),
             stalls: WriteStalls::default(),
         }
@@ -134,14 +151,17 @@ impl Space {
     pub fn look(&self) -> io::Result<()> {
         let Some(volume) = &self.volume else { return Ok(()) };
         let _turn = self.looking.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut disks = volume.disks()?;
+        let buffered: u64 = self.buffered.iter().map(|bytes| bytes.load(Ordering::Relaxed)).sum();
+        let after_flush = |disk: Disk| Disk { free: disk.free.saturating_sub(buffered), ..disk };
+        let read = || volume.disks().map(|disks| disks.into_iter().map(after_flush).collect::<Vec<_>>());
+        let mut disks = read()?;
         let present = volume.ballast()?;
         match ballast(&self.settings, &disks, present) {
             Ballast::Keep => {}
             Ballast::Drop => {
                 volume.drop_ballast()?;
                 tracing::warn!(bytes = present, "the disk is nearly full: the ballast file was deleted");
-                disks = volume.disks()?;
+                disks = read()?;
             }
             Ballast::Make(bytes) => {
                 match volume.make_ballast(bytes) {
@@ -149,7 +169,7 @@ impl Space {
                     // Others took the space meanwhile. The next look tries again.
                     Err(error) => tracing::warn!(%error, bytes, "cannot make the ballast file"),
                 }
-                disks = volume.disks()?;
+                disks = read()?;
             }
         }
         self.note(&disks, volume.ballast()?);
@@ -170,19 +190,26 @@ impl Space {
             (true, false) => tracing::info!(free, total, reserve, "the disk has room again"),
             _ => {}
         }
-        self.critical.store(disks.iter().any(|disk| disk.free < 2 * thresholds.critical), Ordering::Relaxed);
+        self.near.store(spare(&now) < NEAR_BYTES, Ordering::Relaxed);
         let full = is_full(&self.settings, disks);
         if self.full.swap(full, Ordering::Relaxed) != full && full {
             tracing::error!(free, total, "the disk is full: no entry is taken until there is room");
         }
     }
 
-    /// To be called before each write to log or state. While the disk is near the critical threshold, it looks at the
-    /// disk, so that the ballast is deleted before the write needs the room. Blocks.
-    pub fn before_write(&self) {
-        if self.critical.load(Ordering::Relaxed)
-            && let Err(error) = self.look()
-        {
+    /// Says how many bytes a database has not flushed yet. It counts from the next look on.
+    pub(crate) fn note_buffered(&self, database: Database, bytes: u64) {
+        self.buffered[database as usize].store(bytes, Ordering::Relaxed);
+    }
+
+    /// To be called before each write to log or state. Near the reserve it looks at the disk, so that new data is refused
+    /// in time, and the ballast is deleted before the write needs the room. Blocks.
+    pub(crate) fn before_write(&self, database: Database, buffered: impl FnOnce() -> u64) {
+        if !self.near.load(Ordering::Relaxed) {
+            return;
+        }
+        self.note_buffered(database, buffered());
+        if let Err(error) = self.look() {
             tracing::warn!(%error, "cannot find out how much space is free");
         }
     }
@@ -219,7 +246,7 @@ pub async fn watch(space: Arc<Space>, shutdown: Shutdown) -> Result<(), DfsError
         let space = Arc::clone(&space);
         // With a failing disk this may take long.
         let looked = tokio::task::spawn_blocking(move || {
-            // Not in `look`, because writes near the critical threshold wait for that.
+            // Not in `look`, because writes near the reserve wait for that.
             if let Some(volume) = &space.volume {
                 gauge!("fs_storage_used_bytes").set(volume.used() as f64);
             }
@@ -307,12 +334,12 @@ mod tests {
         let leave = |left: u64| *fake.taken.lock().unwrap() = GIB - (64 + left) * MIB;
         // Far away it does not.
         leave(1);
-        space.before_write();
+        space.before_write(Database::Log, || 0);
         assert_eq!(*fake.ballast.lock().unwrap(), 64 * MIB);
         leave(60);
         space.look().unwrap();
         leave(1);
-        space.before_write();
+        space.before_write(Database::Log, || 0);
         assert_eq!(*fake.ballast.lock().unwrap(), 0);
         assert!(!space.is_full());
         fake.taken.lock().map(|mut taken| *taken = 0).unwrap();
@@ -325,11 +352,26 @@ mod tests {
         assert!(!space.is_full());
     }
 
+    /// Writers used up the reserve between two looks, and a flush needed more than was left.
+    #[test]
+    fn a_write_near_the_reserve_looks_itself_and_counts_the_write_buffers() {
+        let fake = Arc::new(Fake::default());
+        let settings = SpaceSettings { reserve_bytes: Some(200 * MIB), ballast_bytes: Some(0) };
+        let space = Space::on(Box::new(FakeVolume(Arc::clone(&fake))), settings);
+        *fake.taken.lock().unwrap() = GIB - 600 * MIB;
+        space.look().unwrap();
+        *fake.taken.lock().unwrap() = GIB - 210 * MIB;
+        space.before_write(Database::Log, || 4 * MIB);
+        assert_eq!(space.room().unwrap().free, 206 * MIB);
+        space.before_write(Database::State, || 7 * MIB);
+        assert!(is_short(&space.room().unwrap()));
+    }
+
     #[test]
     fn unwatched_it_is_always_roomy() {
         let space = Space::unwatched();
         space.look().unwrap();
-        space.before_write();
+        space.before_write(Database::Log, || 0);
         assert!(space.room().is_none() && !space.is_full());
     }
 }

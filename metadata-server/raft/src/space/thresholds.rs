@@ -1,11 +1,17 @@
 //! How much free space counts as little, and what happens to the ballast then. Pure decisions.
 
+use dfs_proto::v1::DiskRoom;
 use dfs_types::limits::{
     CRITICAL_FREE_BYTES, DEFAULT_BALLAST_BYTES, DEFAULT_RESERVE_BYTES, DEFAULT_RESERVE_PERCENT,
-    FULL_FREE_BYTES, MAX_BALLAST_DISK_SHARE,
+    FULL_FREE_BYTES, MAX_BALLAST_DISK_SHARE, MIB,
 };
 
 use super::volume::Disk;
+
+/// The least default reserve: what flushes and compactions take at once. On a small disk they are smaller (`kv/sizing.rs`),
+/// and the reserve is one part in so many.
+const WORKING_BYTES: u64 = 512 * MIB;
+const MAX_RESERVE_DISK_SHARE: u64 = 8;
 
 /// As the operator set them.
 #[derive(Clone, Copy, Default, Debug)]
@@ -33,9 +39,7 @@ impl SpaceSettings {
     /// Shares for small disks, so that tests and toys work; fixed sizes for all others.
     pub fn thresholds(&self, total: u64) -> Thresholds {
         Thresholds {
-            reserve: self
-                .reserve_bytes
-                .unwrap_or_else(|| DEFAULT_RESERVE_BYTES.min(total / 100 * DEFAULT_RESERVE_PERCENT)),
+            reserve: self.reserve_bytes.unwrap_or_else(|| default_reserve(total)),
             critical: CRITICAL_FREE_BYTES.min(total / 16),
             full: full_below(total),
             ballast: self
@@ -43,6 +47,22 @@ impl SpaceSettings {
                 .unwrap_or_else(|| DEFAULT_BALLAST_BYTES.min(total / MAX_BALLAST_DISK_SHARE)),
         }
     }
+}
+
+fn default_reserve(total: u64) -> u64 {
+    let share = (total / 100 * DEFAULT_RESERVE_PERCENT).clamp(WORKING_BYTES, DEFAULT_RESERVE_BYTES);
+    share.min(total / MAX_RESERVE_DISK_SHARE)
+}
+
+/// The free space above the reserve.
+pub fn spare(room: &DiskRoom) -> u64 {
+    room.free.saturating_sub(room.reserve)
+}
+
+/// How many bytes of entries the log keeps. It shrinks as the disk fills, so that the space goes to the state. Some of it
+/// always stays, because a follower that is a little late has no space for a snapshot on a disk that is as full.
+pub fn log_allowance(room: &DiskRoom) -> u64 {
+    (spare(room).max(room.reserve) / 4).max(MIB)
 }
 
 /// The full threshold of a disk with so many bytes. It cannot be set, so members know it of each other.
@@ -100,8 +120,11 @@ mod tests {
         assert_eq!((large.reserve, large.ballast), (GIB, 64 * MIB));
         let small = default.thresholds(256 * MIB);
         assert_eq!(small.ballast, 16 * MIB);
-        assert_eq!(default.thresholds(10 * GIB).reserve, 10 * GIB / 100 * 2);
+        let reserves =
+            [256 * MIB, GIB, 10 * GIB, 25 * GIB, 40 * GIB].map(|total| default.thresholds(total).reserve);
+        assert_eq!(reserves, [32 * MIB, 128 * MIB, 512 * MIB, 512 * MIB, 40 * GIB / 100 * 2]);
         for thresholds in [large, small] {
+            assert!(thresholds.critical < thresholds.reserve, "{thresholds:?}");
             assert!(
                 thresholds.full < thresholds.critical && thresholds.full < thresholds.ballast,
                 "{thresholds:?}"

@@ -95,7 +95,6 @@ impl StateStore {
             }
             Err(error) => return Err(error.into()),
         };
-        db.free_deleted_content();
         self.look_for_lost_files(&db);
         Ok(SnapshotMeta { last_log_id, last_membership })
     }

@@ -24,8 +24,8 @@ use super::append_queue::AppendQueue;
 use super::log_cache::Cache;
 use super::raw_log::{Bounds, COMMITTED, LogError, RawLog, VOTE, entries, purging, read_entry, synced};
 use super::witness::WitnessFile;
-use crate::kv::{Damage, rewrite_tables};
-use crate::space::Space;
+use crate::kv::{Damage, buffered_bytes, rewrite_tables};
+use crate::space::{Database, Space, log_allowance, spare};
 use crate::types::{Entry, LogId, TypeConfig, Vote, decode, encode, payload_bytes};
 
 /// Bytes of entries in one AppendEntries, unless a single entry is larger.
@@ -123,6 +123,59 @@ impl LogStore {
         db.get_approximate_sizes_cf(entries(db), &[rocksdb::Range::new(&from, &to)]).iter().sum()
     }
 
+    /// The index up to which entries must be purged, so that the rest is no more than the disk allows. None: all may stay.
+    /// Blocks.
+    pub fn excess(&self) -> Option<u64> {
+        let allowance = log_allowance(&self.log.space.room()?);
+        let fits_from = |index| self.bytes_between(index, u64::MAX) <= allowance;
+        let bounds = self.bounds();
+        let (mut low, mut high) = (bounds.purged.next_index(), bounds.last.next_index());
+        if fits_from(low) {
+            return None;
+        }
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            if fits_from(middle) {
+                high = middle;
+            } else {
+                low = middle;
+            }
+        }
+        Some(low)
+    }
+
+    /// Purges the excess before Raft starts, if there may be no space to apply the log again. The state must have `applied` on
+    /// its disk. Blocks.
+    pub(super) fn purge_excess(&self, applied: LogId) -> io::Result<()> {
+        if self.log.space.room().is_none_or(|room| self.bytes_between(0, u64::MAX) <= spare(&room)) {
+            return Ok(());
+        }
+        if let Some(upto) = self.excess().map(|excess| excess.min(applied.index))
+            && let Some(entry) = self.log.read(upto, upto + 1, usize::MAX)?.first()
+        {
+            self.log.purge(entry.log_id)?;
+        }
+        self.free_purged();
+        Ok(())
+    }
+
+    /// Purged entries stay in their tables until new entries cause a compaction. A disk that is full gets few. Blocks.
+    pub fn free_purged(&self) {
+        let Some(room) = self.log.space.room() else { return };
+        let first = self.bounds().purged.next_index();
+        if self.bytes_between(0, first) > spare(&room).max(log_allowance(&room) / 2)
+            && self.bytes_between(first, u64::MAX) < room.free / 2
+            && let Err(error) = self.rewrite()
+        {
+            tracing::warn!(%error, "purged entries stay until compaction");
+        }
+    }
+
+    /// The bytes that the next flush writes, at most.
+    pub fn buffered_bytes(&self) -> u64 {
+        buffered_bytes(&self.log.db, entries(&self.log.db))
+    }
+
     pub fn appended_bytes(&self) -> u64 {
         self.log.appended.load(Ordering::Relaxed)
     }
@@ -213,7 +266,7 @@ impl Log {
     /// All writes go this way while the member runs. They are synced.
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
         let _pending = self.space.stalls().begin();
-        self.space.before_write();
+        self.space.before_write(Database::Log, || buffered_bytes(&self.db, entries(&self.db)));
         self.db.write_opt(batch, &synced()).map_err(|error| {
             self.space.failed(&error);
             self.failed(error)

@@ -154,7 +154,10 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
 fn store_options(settings: &RaftSettings) -> StoreOptions {
     let mut options = StoreOptions::new(settings.compression, settings.block_cache_bytes);
     options.stalls = settings.space.stalls().clone();
-    options
+    match settings.space.room() {
+        Some(room) => options.on_disk(&room),
+        None => options,
+    }
 }
 
 /// Refuses a directory whose identity a start would refuse. It changes nothing and needs no lock. False: it was never formatted.
@@ -262,6 +265,9 @@ fn open_parts(
         raw.purge(upto)?;
     }
     let log = LogStore::new(raw, witness_file, Arc::clone(&state) as _, Arc::clone(&settings.space))?;
+    if let Some(applied) = applied {
+        log.purge_excess(applied)?;
+    }
     Ok((log, state))
 }
 

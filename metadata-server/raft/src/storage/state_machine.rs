@@ -12,7 +12,7 @@ use openraft::{OptionalSend, RaftSnapshotBuilder};
 use super::install::PendingSnapshot;
 use super::snapshot::SnapshotHandle;
 use super::state_store::{StateError, StateStore};
-use crate::space::Space;
+use crate::space::{Database, Space};
 use crate::types::{Entry, LogId, Results, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 
 #[derive(Clone)]
@@ -45,7 +45,7 @@ impl StateMachine {
     pub async fn apply_entries(&self, entries: Vec<Entry>) -> io::Result<Vec<Results>> {
         let space = Arc::clone(&self.space);
         let apply = move |store: &StateStore| {
-            space.before_write();
+            space.before_write(Database::State, || store.db().buffered_bytes());
             store.apply(&entries)
         };
         self.blocking(apply).await

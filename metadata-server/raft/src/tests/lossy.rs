@@ -160,7 +160,7 @@ impl Room {
         self.free.store(bytes, Ordering::Relaxed);
     }
 
-    /// Near the critical threshold each write first asks for the free space, and that is where it blocks.
+    /// Near the reserve each write first asks for the free space, and that is where it blocks.
     pub(super) fn hang(&self, space: &Space) -> HungDisk {
         self.leave(60 * MIB);
         space.look().unwrap();

@@ -1,0 +1,83 @@
+//! Gives the space of deleted rows and small files back to the disk: the sooner, the less is free, and never with more
+//! temporary space than there is. `kv/tombstones.rs` and `kv/deleted_content.rs` say how. `retention.rs` does it for the log.
+//!
+//! Owner: [`run`], one task per member. It keeps nothing, so it goes on after a restart.
+
+use std::io;
+use std::sync::Arc;
+
+use metadata_core::kv::Space as KeySpace;
+
+use super::background::until_next_look;
+use super::kv::{Damage, Headroom};
+use super::space::{Database, Space, has_no_room, spare};
+use super::storage::log_store::LogStore;
+use super::storage::state_store::StateStore;
+
+#[derive(Clone)]
+struct Reclaimer {
+    log: LogStore,
+    state: Arc<StateStore>,
+    space: Arc<Space>,
+}
+
+pub(super) async fn run(log: LogStore, state: Arc<StateStore>, space: Arc<Space>, damage: Damage) {
+    let reclaimer = Reclaimer { log, state, space };
+    loop {
+        // A compaction that meets damage would end all writes.
+        if !damage.is_found()
+            && let Err(error) = reclaimer.pass().await
+        {
+            tracing::warn!(%error, "cannot free the space of deleted metadata");
+        }
+        let spare = reclaimer.space.room().as_ref().map(spare);
+        until_next_look(&reclaimer.log, &reclaimer.state, spare).await;
+    }
+}
+
+impl Reclaimer {
+    /// Each step is a task of its own, so that a member that stops waits for one step at most.
+    async fn pass(&self) -> io::Result<()> {
+        if !self.blocking(Self::look).await? {
+            return Ok(());
+        }
+        for keys in [KeySpace::Inline, KeySpace::State] {
+            let plan =
+                move |this: &Self| this.state.db().deletions(keys, this.headroom()).map_err(io::Error::other);
+            for step in self.blocking(plan).await? {
+                let compact = move |this: &Self| {
+                    this.space.look()?;
+                    this.state.db().compact_deletions(keys, &step, this.headroom()).map_err(io::Error::other)
+                };
+                self.blocking(compact).await?;
+            }
+        }
+        self.blocking(Self::look).await.map(drop)
+    }
+
+    /// Says whether the disk runs short, so that deletions should not wait.
+    fn look(&self) -> io::Result<bool> {
+        let (db, headroom) = (self.state.db(), self.headroom());
+        self.space.note_buffered(Database::Log, self.log.buffered_bytes());
+        self.space.note_buffered(Database::State, db.buffered_bytes());
+        db.free_deleted_content(headroom)?;
+        Ok(headroom.free > 0 && !headroom.is_ample_for(db.bytes().map_err(io::Error::other)?))
+    }
+
+    /// The last of the space is for votes and for entries that are under way.
+    fn headroom(&self) -> Headroom {
+        match self.space.room() {
+            Some(room) if has_no_room(&room) => Headroom { free: room.free / 2, ample: 0 },
+            Some(room) => Headroom::of(&room),
+            None => Headroom::UNLIMITED,
+        }
+    }
+
+    async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let this = self.clone();
+        tokio::task::spawn_blocking(move || work(&this)).await?
+    }
+}
