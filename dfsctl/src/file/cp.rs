@@ -12,7 +12,7 @@ use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::mv::target;
 use super::not_found::{explained, is_directory, nothing_under};
-use super::put::naming;
+use super::refusal::naming;
 use crate::moment::Moment;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};

@@ -15,6 +15,7 @@ pub(crate) mod ls;
 pub(crate) mod mv;
 pub(crate) mod prove;
 pub(crate) mod put;
+mod refusal;
 mod renames_since;
 pub(crate) mod restore;
 pub(crate) mod rm;

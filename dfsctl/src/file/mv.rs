@@ -17,6 +17,7 @@ use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, is_directory, nothing_under};
+use super::refusal::{naming, prefixed};
 use super::vacant_shares;
 use crate::folder_grant::grants_json;
 use crate::link::links_json;
@@ -63,15 +64,31 @@ impl MvArgs {
 
 pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
+    let request = format!("moving {} to {}", args.from, args.to);
+    let (from, to) = addresses(&args).map_err(|error| prefixed(&request, error))?;
+    move_all(&client, from, to, &args, context).await.map_err(|error| naming(&request, error))
+}
+
+fn addresses(args: &MvArgs) -> Result<(Address, Address), CliError> {
     let (from, to) = Address::parse_pair(&args.from, &args.to)?;
     if args.keep_links && from.bucket != to.bucket {
         return Err(CliError::usage("share links cannot follow into another bucket")
             .with_hint("move without --keep-links, and make new links there"));
     }
+    Ok((from, to))
+}
+
+async fn move_all(
+    client: &Client,
+    from: Address,
+    to: Address,
+    args: &MvArgs,
+    context: &Context,
+) -> Result<(), CliError> {
     if args.recursive {
-        let listed: Vec<_> = files_under(&client, &from, Deleted::Hidden).try_collect().await?;
+        let listed: Vec<_> = files_under(client, &from, Deleted::Hidden).try_collect().await?;
         if !listed.is_empty() {
-            return move_tree(&client, listed, &from, to, &args, context).await;
+            return move_tree(client, listed, &from, to, args, context).await;
         }
         if from.is_directory() {
             return Err(nothing_under(&from));
@@ -81,10 +98,10 @@ pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError>
     from.file()?;
     to.file()?;
     let condition = Condition { if_version: args.if_version, if_to_version: args.no_clobber.then_some(0) };
-    let file_links = FileLinks::find(&client, from.path(), from.bucket != to.bucket).await;
-    let moved = move_file(&client, &from, &to, condition, args.options()).await;
-    let (version, ended) = explained(&client, &from, moved, DIRECTORIES).await?;
-    let mut links = file_links.ended(&client).await;
+    let file_links = FileLinks::find(client, from.path(), from.bucket != to.bucket).await;
+    let moved = move_file(client, &from, &to, condition, args.options()).await;
+    let (version, ended) = explained(client, &from, moved, DIRECTORIES).await?;
+    let mut links = file_links.ended(client).await;
     links.record(ended);
     let value = json!({
         "from": from.to_string(),
@@ -96,7 +113,7 @@ pub(crate) async fn run(args: MvArgs, context: &Context) -> Result<(), CliError>
     context.output.result(&value, || {
         format!("{} -> {}", format::printable(&from.to_string()), format::printable(&to.to_string()))
     })?;
-    name_ended(links, &args, context)
+    name_ended(links, args, context)
 }
 
 /// Returns the new version.
@@ -186,7 +203,9 @@ async fn move_tree(
         if moved.as_ref().is_err_and(|error| error.code == ErrorCode::UnknownOutcome) {
             unknown.lock().unwrap_or_else(PoisonError::into_inner).push(from.path());
         }
-        let (version, ended) = moved.map_err(|error| Failure::new(from.to_string(), error.into()))?;
+        let (version, ended) = moved.map_err(|error| {
+            Failure::new(from.to_string(), naming(format_args!("moving to {to}"), error.into()))
+        })?;
         by_cluster.lock().unwrap_or_else(PoisonError::into_inner).record(ended);
         links.get_or_init(&end_links).await;
         progress.add_file();

@@ -4,11 +4,10 @@ mod tree;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::fmt::Display;
 use std::os::unix::fs::FileTypeExt;
 use std::path::Path;
 
-use dfs_client::{Client, ErrorCode, Policy, Progress, PutOptions, PutResult, Source};
+use dfs_client::{Client, Policy, Progress, PutOptions, PutResult, Source};
 use dfs_types::limits::MAX_INLINE_BYTES;
 use dfs_types::media_types;
 use serde_json::json;
@@ -17,6 +16,7 @@ use tool_kit::resume::{notes_folder, resume_file};
 use super::address::{Address, key_of, local_name, without_empty_names};
 use super::batch::longest_call_ms;
 use super::not_found::of_bucket;
+use super::refusal::naming;
 use super::tag;
 use super::transfer_flags::{CutFlag, RateFlag};
 use crate::progress::Bar;
@@ -239,15 +239,6 @@ async fn put_file(
     print(args, client, target, &done, &progress, context)
 }
 
-/// Says which write was refused. A refusal for a role, or for a user's quota, names no bucket, and its text is part of the
-/// replicated state.
-pub(super) fn naming(write: impl Display, error: CliError) -> CliError {
-    if ![ErrorCode::PermissionDenied, ErrorCode::QuotaExceeded].map(ErrorCode::as_str).contains(&error.code) {
-        return error;
-    }
-    CliError { message: format!("{}: {}", format::printable(&write.to_string()), error.message), ..error }
-}
-
 /// Finds out early whether the file can be read, so that the error names it.
 fn readable(source: &Path) -> Result<(), CliError> {
     let reading = |error| CliError::io(format_args!("reading {}", source.display()), error);
@@ -260,23 +251,4 @@ fn readable(source: &Path) -> Result<(), CliError> {
         std::fs::File::open(source).map_err(reading)?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use dfs_client::DfsError;
-
-    use super::*;
-
-    /// All that a put said was "this needs the right Write".
-    #[test]
-    fn a_refused_write_names_its_bucket() {
-        let target = Address::parse("dfs://photos/a").unwrap();
-        let said = |code| naming(&target, DfsError::new(code, "no").into()).message;
-        assert_eq!(
-            [ErrorCode::PermissionDenied, ErrorCode::QuotaExceeded].map(said),
-            ["dfs://photos/a: no"; 2]
-        );
-        assert_eq!(said(ErrorCode::Unavailable), "no");
-    }
 }

@@ -17,6 +17,7 @@ use super::folder_links::LinkReport;
 use super::interrupted::quoted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, nothing_under};
+use super::refusal::naming;
 use crate::progress::Bar;
 use crate::{CliError, Context, format, password};
 
@@ -95,9 +96,11 @@ async fn is_empty_folder(client: &Client, address: &Address) -> Result<bool, Cli
 
 pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError> {
     // In `import` and in backups such an address means another server, which its user may want to empty afterwards.
-    if (args.recursive || args.purge) && args.files.iter().any(|file| is_s3(file)) {
-        return Err(CliError::usage("rm deletes in this cluster, and on no other S3 server")
-            .with_hint("with -r or --purge, write the address as dfs://BUCKET/KEY"));
+    if let Some(file) = args.files.iter().find(|file| (args.recursive || args.purge) && is_s3(file)) {
+        return Err(CliError::usage(format!(
+            "{file}: rm deletes in this cluster, and on no other S3 server"
+        ))
+        .with_hint("with -r or --purge, write the address as dfs://BUCKET/KEY"));
     }
     let client = context.client().await?;
     let addresses: Vec<Address> =
@@ -105,7 +108,8 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let (mut jobs, mut missing, mut folders) = (Vec::new(), Vec::new(), Vec::new());
     let mut purges = Vec::new();
     for address in &addresses {
-        let Some(found) = collect(&client, address, &args).await? else {
+        let Some(found) = collect(&client, address, &args).await.map_err(|error| naming(address, error))?
+        else {
             missing.push(Failure::new(address.to_string(), nothing_under(address)));
             continue;
         };
@@ -169,7 +173,7 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     }
     report.failed.extend(missing);
     if one && let Some(failure) = report.failed.pop() {
-        return Err(failure.into_error());
+        return Err(naming(failure.path.clone(), failure.into_error()));
     }
     report.files.retain(|file| file.version.is_some());
     let untouched = folders.iter().filter(|(_, ended)| !ended.initialized());
@@ -278,7 +282,7 @@ async fn delete(
         Err(error) if args.force && error.code == ErrorCode::NotFound => Ok(None),
         Err(error) if args.only_deleted && error.code == ErrorCode::VersionMismatch => {
             let why = if job.listed.is_some() { "has changed since it was listed" } else { "is not deleted" };
-            Err(DfsError::new(error.code, format!("{} {why}, so it stays", job.address)).into())
+            Err(DfsError::new(error.code, format!("it {why}, so it stays")).into())
         }
         version => explained(client, &job.address, version, "use -r to delete all of it").await.map(Some),
     }
