@@ -9,7 +9,7 @@ pub(crate) struct Share {
     /// List and read files
     #[arg(long)]
     read: bool,
-    /// Also write and delete files. Deleted files are kept for the bucket's keep time
+    /// Also write and delete files. Deleted files are kept for the bucket's trash retention
     #[arg(long)]
     write: bool,
     /// Also see and restore old versions and deleted files. Nothing can be purged

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use admin_json::{Dialect, lock_rule_text};
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
+use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
@@ -21,7 +22,7 @@ use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quo
 /// Create, list, show, change, share and remove buckets
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --keep 0\n  dfsctl bucket set photos --keep 7d\n  dfsctl bucket set photos --copies 3   # stored files follow: dfsctl bucket show photos\n  dfsctl bucket create archive --erasure 4+2\n  dfsctl bucket create logs --compression zstd\n  dfsctl bucket set photos --erasure 4+2 --dry-run\n  dfsctl bucket set photos --erasure 4+2 --wait"
+    after_help = "Examples:\n  dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --trash-retention 0\n  dfsctl bucket set photos --trash-retention 7d\n  dfsctl bucket set photos --copies 3   # stored files follow: dfsctl bucket show photos\n  dfsctl bucket create archive --erasure 4+2\n  dfsctl bucket create logs --compression zstd\n  dfsctl bucket set photos --erasure 4+2 --dry-run\n  dfsctl bucket set photos --erasure 4+2 --wait"
 )]
 pub(crate) struct BucketArgs {
     #[command(subcommand)]
@@ -41,6 +42,8 @@ enum BucketCommand {
         /// nobody into the bucket: `dfsctl bucket share` does that
         #[arg(long, value_enum, default_value_t = Realm::Private)]
         realm: Realm,
+        #[command(flatten)]
+        countdown: Countdown,
     },
     /// List buckets
     Ls {
@@ -53,7 +56,7 @@ enum BucketCommand {
         #[arg(value_parser = flag_values::bucket)]
         name: String,
     },
-    /// Change copies, erasure code, compression, keep time, versioning, locks and publishing
+    /// Change copies, erasure code, compression, trash retention, versioning, locks and publishing
     ///
     /// Stored files get new copies or a new code in the background.
     Set {
@@ -69,7 +72,7 @@ enum BucketCommand {
         #[arg(long, value_name = "PROFILE", value_parser = profiles_or_none())]
         publish: Option<v1::DagProfile>,
         /// Change nothing: show the space that --copies or --erasure would take, and the failures that the bucket would survive
-        #[arg(long, requires = "redundancy", conflicts_with_all = ["compression", "keep", "versioning", "lock", "owner", "publish", "wait"])]
+        #[arg(long, requires = "redundancy", conflicts_with_all = ["compression", "trash_retention", "versioning", "lock", "owner", "publish", "wait"])]
         dry_run: bool,
         /// Show the progress of this bucket's conversion, and return when it is over. If something blocks it for a minute, exit
         /// with 6 and say what. The conversion goes on also then, and if you interrupt this
@@ -136,9 +139,9 @@ struct Settings {
     /// for files that mix secrets with text that others choose. SDKs and gateways up to release 0.10 cannot read such files
     #[arg(long, value_name = "zstd|none", value_parser = parse_compression)]
     compression: Option<v1::Compression>,
-    /// How long older versions and deleted files are kept: 24h, 7d, 0
-    #[arg(long, value_name = "TIME", value_parser = format::parse_duration_ms)]
-    keep: Option<u64>,
+    /// How long deleted and overwritten files stay in the trash, from which `dfsctl restore` brings them back: 24h, 7d, 0
+    #[arg(long, alias = "keep", value_name = "DURATION", value_parser = TrashRetention::parse)]
+    trash_retention: Option<TrashRetention>,
     /// `on` keeps every version of a file until somebody deletes it by its number. `suspended` keeps the versions that are
     /// there, and adds none. A bucket with files cannot go back to `off`
     #[arg(long, value_enum)]
@@ -148,6 +151,20 @@ struct Settings {
     /// can lift that. A write that brings a lock of its own gets that one. This option turns versioning on, and cannot be undone
     #[arg(long, value_name = "on|MODE=TIME", value_parser = lock::parse_rule, conflicts_with = "versioning")]
     lock: Option<v1::ObjectLock>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct TrashRetention {
+    ms: u64,
+    /// A number without a unit counts seconds, but its writer may mean days or versions.
+    is_ambiguous: bool,
+}
+
+impl TrashRetention {
+    fn parse(text: &str) -> Result<Self, String> {
+        let ms = format::parse_duration_ms(text)?;
+        Ok(Self { ms, is_ambiguous: ms > 0 && is_bare_number(text.trim()) })
+    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -173,7 +190,7 @@ impl Settings {
         self.copies.is_none()
             && self.erasure.is_none()
             && self.compression.is_none()
-            && self.keep.is_none()
+            && self.trash_retention.is_none()
             && self.versioning.is_none()
             && self.lock.is_none()
     }
@@ -200,7 +217,7 @@ impl Settings {
             policy: self.copies.or(self.min_ack.map(|_| 0)).map(|target| Policy { target, min_ack }),
             erasure,
             compression: self.compression,
-            keep_ms: self.keep,
+            keep_ms: self.trash_retention.map(|retention| retention.ms),
             versioning: match self.versioning {
                 None if self.lock.is_some() => v1::Versioning::On,
                 None => v1::Versioning::Unspecified,
@@ -211,6 +228,16 @@ impl Settings {
             object_lock: self.lock,
             ..Default::default()
         })
+    }
+
+    fn ambiguous_retention_plan(&self, name: &str) -> Option<String> {
+        let retention = self.trash_retention.filter(|retention| retention.is_ambiguous)?;
+        Some(format!(
+            "This will purge deleted and overwritten files of {name} after {}.\nFor days, write --trash-retention {}d. For a \
+             number of versions, use `dfsctl bucket lifecycle --keep-versions`.",
+            format::exact_duration(retention.ms),
+            retention.ms / 1000
+        ))
     }
 
     /// What of this change cannot be taken back. A caller who may not look at the bucket gets the cluster's refusal later.
@@ -250,13 +277,16 @@ fn too_few_nodes(policy: Policy, up: usize) -> Option<String> {
 pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     match args.command {
-        BucketCommand::Create { name, settings, realm } => {
+        BucketCommand::Create { name, settings, realm, countdown } => {
             let realm = match realm {
                 Realm::Private => v1::RealmKind::Private,
                 Realm::Shared => v1::RealmKind::Shared,
                 Realm::None => v1::RealmKind::None,
             };
             let options = settings.options(None, &client, context).await?;
+            if let Some(plan) = settings.ambiguous_retention_plan(&name) {
+                countdown.announce(context, &plan).await?;
+            }
             let bucket = client.create_bucket(&name, BucketOptions { realm, ..options }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
@@ -271,7 +301,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Set { name, settings, owner, publish, dry_run, wait, countdown } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
                 return Err(CliError::usage(
-                    "nothing to change: give --copies, --erasure, --compression, --keep, --versioning, --lock, --publish or --owner",
+                    "nothing to change: give --copies, --erasure, --compression, --trash-retention, --versioning, --lock, --publish or --owner",
                 ));
             }
             let options = settings.options(Some(&name), &client, context).await?;
@@ -283,8 +313,11 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     context,
                 );
             }
-            if let Some(plan) = settings.irreversible_plan(&name, &client).await {
-                countdown.announce(context, &plan).await?;
+            let plans =
+                [settings.irreversible_plan(&name, &client).await, settings.ambiguous_retention_plan(&name)];
+            let plans: Vec<String> = plans.into_iter().flatten().collect();
+            if !plans.is_empty() {
+                countdown.announce(context, &plans.join("\n")).await?;
             }
             let stops_rising = settings.copies.is_some_and(|copies| copies < Policy::resolved(None).target)
                 && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));
@@ -451,7 +484,7 @@ fn setting_rows(bucket: &v1::Bucket, value: &Value) -> Vec<[String; 2]> {
         ("bucket_id", "bucket_id"),
         ("copies", "target"),
         ("min-ack", "min_ack"),
-        ("keep", "keep"),
+        ("trash-retention", "keep"),
         ("versioning", "versioning"),
         ("lock", "lock"),
         ("publish", "publish"),

@@ -14,7 +14,7 @@ use crate::{CliError, Context, flag_values, format, rule_file, table};
 /// Show or change what a bucket deletes by itself
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bucket lifecycle photos\n  dfsctl bucket lifecycle photos --set tmp --prefix tmp/ --files 30\n  dfsctl bucket lifecycle photos --set old --past 90 --keep 3    old versions, in a bucket with versioning\n  dfsctl bucket lifecycle photos --set drafts --tag kind=draft --files 7\n  dfsctl bucket lifecycle photos --remove tmp\n  dfsctl bucket lifecycle photos --from-file lifecycle.json --dry-run\n  mc ilm rule export old/photos | dfsctl bucket lifecycle photos --from-file -"
+    after_help = "Examples:\n  dfsctl bucket lifecycle photos\n  dfsctl bucket lifecycle photos --set tmp --prefix tmp/ --files 30\n  dfsctl bucket lifecycle photos --set old --past 90 --keep-versions 3    old versions, in a bucket with versioning\n  dfsctl bucket lifecycle photos --set drafts --tag kind=draft --files 7\n  dfsctl bucket lifecycle photos --remove tmp\n  dfsctl bucket lifecycle photos --from-file lifecycle.json --dry-run\n  mc ilm rule export old/photos | dfsctl bucket lifecycle photos --from-file -"
 )]
 pub(crate) struct LifecycleArgs {
     #[arg(value_parser = flag_values::bucket)]
@@ -28,7 +28,7 @@ pub(crate) struct LifecycleArgs {
     /// Replace all rules with those in this file: JSON as for aws and mc, or XML as for s3cmd. - is standard input
     // clap drops `requires = "set"` when an option conflicts with --set, and --prefix would be ignored.
     #[arg(long, value_name = "FILE", conflicts_with_all = [
-        "set", "remove", "prefix", "tags", "larger_than", "smaller_than", "files", "past", "keep", "delete_markers", "uploads",
+        "set", "remove", "prefix", "tags", "larger_than", "smaller_than", "files", "past", "keep_versions", "delete_markers", "uploads",
     ])]
     from_file: Option<PathBuf>,
     /// Only read the file, and show its rules
@@ -53,8 +53,8 @@ pub(crate) struct LifecycleArgs {
     #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     past: Option<u32>,
     /// Always keep this number of the newest old versions
-    #[arg(long, value_name = "COUNT", requires = "past", value_parser = flag_values::count(0..=u32::MAX))]
-    keep: Option<u32>,
+    #[arg(long, alias = "keep", value_name = "N", requires = "past", value_parser = flag_values::count(0..=u32::MAX))]
+    keep_versions: Option<u32>,
     /// Delete the delete markers of files that have no version any more
     #[arg(long, requires = "set")]
     delete_markers: bool,
@@ -108,7 +108,7 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
             expire_delete_markers: args.delete_markers,
             expire_days: args.files.unwrap_or(0),
             past_days: args.past.unwrap_or(0),
-            past_kept: args.keep.unwrap_or(0),
+            past_kept: args.keep_versions.unwrap_or(0),
             abort_days: args.uploads.unwrap_or(0),
             ..Default::default()
         };
@@ -244,9 +244,14 @@ mod tests {
                 .is_ok()
         };
         assert!(parses("--from-file a --dry-run") && !parses("--set a --files 1 --dry-run"));
-        for flag in
-            ["--prefix=a", "--tag=a=b", "--larger-than=1", "--smaller-than=1", "--keep=1", "--files=1"]
-        {
+        for flag in [
+            "--prefix=a",
+            "--tag=a=b",
+            "--larger-than=1",
+            "--smaller-than=1",
+            "--keep-versions=1",
+            "--files=1",
+        ] {
             assert!(!parses(&format!("--from-file a {flag}")), "{flag}");
         }
     }

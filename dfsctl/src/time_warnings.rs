@@ -26,7 +26,7 @@ pub(crate) fn of(mut command: &Command, mut matches: &ArgMatches, now_ms: u64) -
 
 fn warning(option: &Arg, matches: &ArgMatches, is_short: bool, now_ms: u64) -> Option<String> {
     let (id, kind) = (option.get_id().as_str(), option.get_value_names()?.first()?.as_str());
-    if !["TIME", "PERIOD", "MOMENT"].contains(&kind) {
+    if !["TIME", "DURATION", "PERIOD", "MOMENT"].contains(&kind) {
         return None;
     }
     let given = matches.try_get_raw(id).ok()??.next()?.to_str()?.trim();
@@ -66,12 +66,16 @@ mod tests {
                 "--for 365 means 365 seconds, which from now is until 2026-12-27T00:06:05Z; for days write 365d"
             ]
         );
-        for line in
-            ["bucket set abc --keep 30", "share dfs://abc/d --expires 7", "apikey create ci --expires 90"]
-        {
+        for line in [
+            "bucket set abc --trash-retention 30",
+            "share dfs://abc/d --expires 7",
+            "apikey create ci --expires 90",
+        ] {
             assert_eq!(warnings(&format!("dfsctl {line}")).len(), 1, "{line}");
         }
-        for line in ["bucket set abc --keep 30d", "bucket set abc --keep 0", "--timeout 60 ls"] {
+        for line in
+            ["bucket set abc --trash-retention 30d", "bucket set abc --trash-retention 0", "--timeout 60 ls"]
+        {
             assert_eq!(warnings(&format!("dfsctl {line}")), [""; 0], "{line}");
         }
     }
@@ -79,7 +83,7 @@ mod tests {
     #[test]
     fn a_lone_m_and_a_missing_zone_get_a_warning() {
         for (line, says) in [
-            ("bucket create abc --keep 6m", "6months"),
+            ("bucket create abc --trash-retention 6m", "6months"),
             ("lock dfs://abc/d --for 1y6m", "6months"),
             ("s3key create ci --expires 3m", "3months"),
             ("restore dfs://abc/d --deleted-since 2m", "2months"),
@@ -90,8 +94,8 @@ mod tests {
             assert!(warnings(&format!("dfsctl {line}")).concat().contains(says), "{line}");
         }
         for line in [
-            "bucket set abc --keep 6min",
-            "bucket set abc --keep 1h30m",
+            "bucket set abc --trash-retention 6min",
+            "bucket set abc --trash-retention 1h30m",
             "machine maintenance a --for 30m",
             "restore dfs://abc/d --as-of 2026-12-31T17:40Z",
         ] {

@@ -81,9 +81,7 @@ pub(super) async fn run(job: &mut Job, client: &Client) -> Result<(), CliError> 
 }
 
 async fn bucket(job: &mut Job, client: &Client, spec: &BucketSpec) -> Result<(), CliError> {
-    if let Some(warning) = spec.keep.as_deref().and_then(dfsctl_kit::flag_values::minutes_warning) {
-        job.report.warnings.push(format!("`keep` of the bucket {} {warning}", spec.name));
-    }
+    job.report.warnings.extend(spec.retention_warning());
     match client.bucket(&spec.name).await {
         Ok(bucket) => {
             if let Some(options) = differences(spec, Some(&bucket))? {

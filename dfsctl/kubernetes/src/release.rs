@@ -1,7 +1,9 @@
 //! What the chart tells its jobs: all names and numbers of one Helm release, as JSON.
 
 use dfs_client::ErasureCode;
+use dfs_types::input::is_bare_number;
 use dfs_types::{Actions, BucketName};
+use dfsctl_kit::flag_values::minutes_warning;
 use serde::Deserialize;
 
 use crate::{CliError, format};
@@ -205,6 +207,17 @@ impl BucketSpec {
         self.keep.as_deref().map(format::parse_duration_ms).transpose().map_err(|error| self.invalid(error))
     }
 
+    /// For the job's log. Argo CD and Flux do not show the chart's notes, which warn too.
+    pub fn retention_warning(&self) -> Option<String> {
+        let given = self.keep.as_deref()?.trim();
+        let reading = if is_bare_number(given) && self.keep_ms().ok()? != Some(0) {
+            format!("is {given} seconds: for days write `trashRetention: {given}d`")
+        } else {
+            minutes_warning(given)?
+        };
+        Some(format!("the trash retention of the bucket {} {reading}", self.name))
+    }
+
     fn invalid(&self, why: impl std::fmt::Display) -> CliError {
         CliError::usage(format!("buckets: {}: {why}", self.name))
     }
@@ -285,5 +298,14 @@ pub(super) mod tests {
             let error = Release::parse(&wrong.to_string()).unwrap_err();
             assert!(error.message.contains(says), "{error}");
         }
+    }
+
+    #[test]
+    fn a_retention_that_may_be_meant_otherwise_gets_a_warning() {
+        let warning =
+            |keep: &str| BucketSpec { keep: Some(keep.into()), ..Default::default() }.retention_warning();
+        assert!(warning("30").unwrap().contains("is 30 seconds"));
+        assert!(warning("6m").unwrap().contains("6 minutes"));
+        assert_eq!(["0", "30s", "7d"].map(warning), [None, None, None]);
     }
 }

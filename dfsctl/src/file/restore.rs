@@ -30,8 +30,8 @@ Examples:
   dfsctl restore -r --as-of 2026-12-26T14:30Z --dry-run dfs://docs/
   dfsctl restore -r --as-of 2h dfs://docs/                   also overwritten files, as they were two hours ago
 
-A bucket has older versions for its trash retention (`dfsctl bucket set --keep`), or with versioning until they are
-deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
+A bucket has older versions for its trash retention (`dfsctl bucket set --trash-retention`), or with versioning until
+they are deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
 A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.";
 
 /// Bring back deleted or overwritten files

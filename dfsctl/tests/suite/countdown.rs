@@ -9,13 +9,13 @@ use super::{Shell, Signal};
 
 const PRUNE: [&str; 5] = ["key", "prune", "master.key", "--status", "status.json"];
 
-/// Whether the old key is still there, the exit code, and the screen. A countdown is interrupted.
-async fn prune_on_terminal(shell: &Shell, option: &str) -> (bool, Option<i32>, String) {
+/// The exit code and the screen. A countdown is interrupted.
+async fn on_terminal(shell: &Shell, args: &[&str]) -> (Option<i32>, String) {
     let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
     let screen = openpt(flags).unwrap();
     unlockpt(&screen).unwrap();
     let terminal = ioctl_tiocgptpeer(&screen, flags).unwrap();
-    let mut child = shell.command(&PRUNE).arg(option).stderr(terminal).spawn().unwrap();
+    let mut child = shell.command(args).stderr(terminal).spawn().unwrap();
     let pid = rustix::process::Pid::from_raw(child.id().unwrap().cast_signed()).unwrap();
     let (mut lines, mut shown) =
         (BufReader::new(tokio::fs::File::from(File::from(screen))).lines(), String::new());
@@ -26,7 +26,12 @@ async fn prune_on_terminal(shell: &Shell, option: &str) -> (bool, Option<i32>, S
         }
         shown += &line;
     }
-    let code = child.wait().await.unwrap().code();
+    (child.wait().await.unwrap().code(), shown)
+}
+
+/// Also whether the old key is still there.
+async fn prune_on_terminal(shell: &Shell, option: &str) -> (bool, Option<i32>, String) {
+    let (code, shown) = on_terminal(shell, &[&PRUNE[..], &[option]].concat()).await;
     (std::fs::read_to_string(shell.path("master.key")).unwrap().starts_with("1:"), code, shown)
 }
 
@@ -50,4 +55,27 @@ async fn a_terminal_gets_the_plan_and_time_to_cancel() {
     shell.write("master.key", &keys);
     let said = shell.fails(0, &PRUNE).await;
     assert!(said.contains("delete generation 1") && !said.contains("Ctrl-C"), "{said}");
+}
+
+/// `bucket set --keep 3`, meant as three versions or days, at once emptied the trash after three seconds.
+#[tokio::test]
+async fn a_trash_retention_without_a_unit_leaves_time_to_cancel() {
+    let shell = Shell::new().await;
+    for (verb, flag) in [("set", "--keep"), ("set", "--trash-retention"), ("create", "--trash-retention")] {
+        let (code, shown) = on_terminal(&shell, &["bucket", verb, "photos", flag, "3"]).await;
+        assert_eq!(code, Some(130), "{verb} {flag}: {shown}");
+        assert!(shown.contains("of photos after 3 seconds") && shown.contains("--keep-versions"), "{shown}");
+    }
+    shell.fails(3, &["bucket", "show", "photos"]).await;
+
+    for options in ["create photos --keep 3 --yes", "set photos --keep 3s", "set photos --keep 0"] {
+        let args: Vec<&str> = ["bucket"].into_iter().chain(options.split(' ')).collect();
+        let (code, shown) = on_terminal(&shell, &args).await;
+        assert_eq!(code, Some(0), "{options}: {shown}");
+    }
+    let said = shell.fails(0, &["bucket", "set", "photos", "--keep", "3"]).await;
+    assert!(
+        said.contains("warning: --trash-retention 3 means 3 seconds") && !said.contains("Ctrl-C"),
+        "{said}"
+    );
 }
