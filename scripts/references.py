@@ -101,7 +101,8 @@ def table(head: list[str], rows: list[list[str]]) -> str:
 
 
 def command_sections(dfsctl: Path, path: list[str], inherited: set[Entry]) -> Iterator[str]:
-    shown = parse(output(dfsctl, *path, "--help"))
+    # `dfsctl --help` has only the everyday commands.
+    shown = parse(output(dfsctl, *path, "--help" if path else "help"))
     words = ["dfsctl", *path]
     yield f"{'###' if len(path) > 1 else '##'} {' '.join(words)}"
     yield escaped(shown.about)

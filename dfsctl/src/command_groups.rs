@@ -1,5 +1,5 @@
-//! The headings under which `dfsctl --help` lists the commands. clap has one heading for all subcommands, so the list goes
-//! into the help template.
+//! The two lists of commands: the everyday ones in `dfsctl --help`, and all of them under headings in `dfsctl help`. clap has
+//! one heading for all subcommands, so each list goes into a help template.
 
 use clap::Command;
 
@@ -15,25 +15,55 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Access commands", &["login", "logout", "user", "group", "apikey", "s3key", "audit"]),
     (
         "Cluster commands",
-        &["serve", "dev", "cluster", "join", "leave", "machine", "disk", "node", "key", "pki", "kubernetes"],
-    ),
-    (
-        "IPFS commands",
         &[
-            "add",
-            "publish",
-            "unpublish",
-            "publications",
-            "pin",
             "status",
-            "peers",
-            "findprovs",
-            "dht",
-            "pubsub",
+            "serve",
+            "dev",
+            "cluster",
+            "join",
+            "leave",
+            "machine",
+            "disk",
+            "node",
+            "key",
+            "pki",
+            "kubernetes",
         ],
     ),
-    ("Other commands", &["context", "explain", "curl", "chunk", "bench", "completions", "man"]),
+    ("Other commands", &["ipfs", "context", "explain", "curl", "chunk", "bench", "completions", "man"]),
 ];
+
+/// With its frame, this list fits a terminal of 24 lines and 80 columns, and leaves a line for the prompt.
+const EVERYDAY: &[(&str, &str)] = &[
+    ("serve", "Run a storage server on this machine, with S3 and the web console"),
+    ("status", "Show the cluster's health, servers and free space"),
+    ("bucket", "Create, list, configure and share buckets"),
+    ("ls", "List buckets or files: dfsctl ls dfs://photos/"),
+    ("put", "Upload files: dfsctl put cat.jpg dfs://photos/"),
+    ("get", "Download files: dfsctl get dfs://photos/cat.jpg ."),
+    ("cp", "Copy files inside the cluster"),
+    ("mv", "Move or rename files"),
+    ("rm", "Delete files"),
+    ("restore", "Bring back deleted or overwritten files"),
+    ("sync", "Synchronize a local directory to or from a bucket"),
+    ("mount", "Mount a bucket as a local directory"),
+    ("share", "Make a link for people without an account"),
+    ("user", "Add, list and remove users"),
+    ("s3key", "Create and revoke credentials for S3 tools"),
+    ("explain", "Say what an error code means, and what to do"),
+];
+
+/// Replaces the full help with one screen.
+pub(crate) fn with_overview(command: Command) -> Command {
+    let (header, literal) = (*command.get_styles().get_header(), *command.get_styles().get_literal());
+    let entries = EVERYDAY.iter().map(|(name, about)| format!("  {literal}{name:<7}{literal:#}  {about}\n"));
+    command.help_template(format!(
+        "{{about-with-newline}}{{usage-heading}} {{usage}}\n\n{header}Everyday commands:{header:#}\n{}\n\
+         `{literal}dfsctl help{literal:#}` lists all commands, the global options and the exit codes.\n\
+         `{literal}dfsctl COMMAND --help{literal:#}` shows a command's options and examples.",
+        entries.collect::<String>()
+    ))
+}
 
 pub(crate) fn with_groups(command: Command) -> Command {
     let (header, literal) = (*command.get_styles().get_header(), *command.get_styles().get_literal());
@@ -79,11 +109,13 @@ mod tests {
     #[test]
     fn every_command_is_in_one_group() {
         let command = crate::command();
-        let mut commands: Vec<&str> = command.get_subcommands().map(Command::get_name).collect();
+        let visible = command.get_subcommands().filter(|inner| !inner.is_hide_set());
+        let mut commands: Vec<&str> = visible.map(Command::get_name).collect();
         let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
         commands.sort_unstable();
         grouped.sort_unstable();
         assert_eq!(grouped, commands);
+        assert!(EVERYDAY.iter().all(|(name, _)| commands.contains(name)));
     }
 
     #[test]

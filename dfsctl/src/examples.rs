@@ -5,7 +5,7 @@ use clap::Command;
 const EXAMPLES: &[(&[&str], &str)] = &[
     (
         &["bucket", "create"],
-        "dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --keep 0\n  dfsctl bucket create books --lock governance=30d",
+        "dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --trash-retention 0\n  dfsctl bucket create books --lock governance=30d",
     ),
     (
         &["bucket", "ls"],
@@ -14,7 +14,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["bucket", "show"], "dfsctl bucket show photos"),
     (
         &["bucket", "set"],
-        "dfsctl bucket set photos --keep 7d\n  dfsctl bucket set photos --copies 2\n  dfsctl bucket set photos --versioning on\n  dfsctl bucket set site --publish unixfs-v1-2025\n  dfsctl bucket set photos --owner ann",
+        "dfsctl bucket set photos --trash-retention 7d\n  dfsctl bucket set photos --copies 2\n  dfsctl bucket set photos --versioning on\n  dfsctl bucket set site --publish unixfs-v1-2025\n  dfsctl bucket set photos --owner ann",
     ),
     (
         &["bucket", "share"],
@@ -29,9 +29,6 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     ),
     (&["bucket", "unshare"], "dfsctl bucket unshare photos ann"),
     (&["bucket", "rm"], "dfsctl bucket rm photos"),
-    (&["pin", "add"], "dfsctl pin add ipfs://CID --name thesis\n  dfsctl pin add CID --to dfs://archive/"),
-    (&["pin", "ls"], "dfsctl pin ls\n  dfsctl pin ls --output json | jq -r '.pins[].cid'"),
-    (&["pin", "rm"], "dfsctl pin rm CID"),
     (&["share", "ls"], "dfsctl share ls\n  dfsctl share ls dfs://photos/\n  dfsctl share ls --user ann"),
     (&["share", "rm"], "dfsctl share rm dfs://photos/a.jpg"),
     (&["upload", "ls"], "dfsctl upload ls dfs://photos/\n  dfsctl upload ls --long dfs://photos/2026/"),

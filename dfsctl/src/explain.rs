@@ -4,12 +4,16 @@ use dfs_client::ErrorCode;
 use dfs_types::troubleshooting;
 use serde_json::json;
 
+use crate::markdown::plain_text;
 use crate::{CliError, Context};
 
 const GUIDE: &str = include_str!("../../docs/troubleshooting.md");
 /// Each row of their tables begins with a word, and ends with its meaning and what to do.
 const FINDINGS: &str = include_str!("../../docs/reference/findings.md");
 const REASONS: &str = include_str!("../../docs/reference/reasons.md");
+const GUIDE_PATH: &str = "docs/troubleshooting.md";
+const TABLES: [(&str, &str); 2] =
+    [(FINDINGS, "docs/reference/findings.md"), (REASONS, "docs/reference/reasons.md")];
 
 /// The codes that only dfsctl has, in its own errors, and what they mean. [`ErrorCode`] has all others.
 const OF_DFSCTL: &[(&str, &str)] = &[
@@ -46,7 +50,7 @@ pub(crate) struct ExplainArgs {
 
 struct Explanation {
     code: &'static str,
-    meaning: &'static str,
+    meaning: String,
     entry: String,
 }
 
@@ -71,13 +75,17 @@ pub(crate) fn run(args: ExplainArgs, context: &Context) -> Result<(), CliError> 
 fn explanations() -> Vec<Explanation> {
     let of_servers = ErrorCode::ALL.iter().map(|code| Explanation {
         code: code.as_str(),
-        meaning: code.meaning(),
-        entry: troubleshooting::entry_in(GUIDE, *code).trim_end().to_owned(),
+        meaning: plain_text(code.meaning(), GUIDE_PATH),
+        entry: plain_text(troubleshooting::entry_in(GUIDE, *code).trim_end(), GUIDE_PATH),
     });
-    let of_dfsctl =
-        OF_DFSCTL.iter().map(|&(code, meaning)| Explanation { code, meaning, entry: meaning.to_owned() });
+    let of_dfsctl = OF_DFSCTL.iter().map(|&(code, meaning)| {
+        let meaning = plain_text(meaning, GUIDE_PATH);
+        Explanation { code, entry: meaning.clone(), meaning }
+    });
     let mut all: Vec<_> = of_servers.chain(of_dfsctl).collect();
-    for row in FINDINGS.lines().chain(REASONS.lines()).filter_map(of_row) {
+    let rows =
+        TABLES.iter().flat_map(|&(table, page)| table.lines().filter_map(move |line| of_row(line, page)));
+    for row in rows {
         match all.iter_mut().find(|known| known.code == row.code) {
             Some(known) => known.entry += &format!("\n\n{}", row.entry),
             None => all.push(row),
@@ -86,11 +94,10 @@ fn explanations() -> Vec<Explanation> {
     all
 }
 
-fn of_row(line: &'static str) -> Option<Explanation> {
+fn of_row(line: &'static str, page: &str) -> Option<Explanation> {
     let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
-    let [code, kind, meaning, cell] = cells[..] else { return None };
+    let [code, kind, meaning, remedy] = cells[..] else { return None };
     let code = code.strip_suffix('`')?;
-    // A Markdown link becomes its text, and the page in parentheses.
-    let remedy = cell.replace("](../", " (docs/").replace('[', "");
-    Some(Explanation { code, meaning, entry: format!("{code} ({kind}): {meaning}.\n\n{remedy}.") })
+    let entry = plain_text(&format!("{code} ({kind}): {meaning}.\n\n{remedy}."), page);
+    Some(Explanation { code, meaning: plain_text(meaning, page), entry })
 }

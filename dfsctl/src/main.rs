@@ -24,6 +24,7 @@ mod lifecycle;
 mod link;
 mod link_policy;
 mod login;
+mod markdown;
 mod mirror;
 mod moment;
 mod mount;
@@ -36,6 +37,7 @@ mod quota;
 mod rule_file;
 mod s3key;
 mod shell;
+mod status;
 mod time_warnings;
 mod upload;
 mod user;
@@ -61,7 +63,6 @@ use tracing_subscriber::{EnvFilter, Registry};
 use context::Context;
 use error::{CliError, Exit};
 use file::{cat, cp, du, find, get, lock, ls, mv, prove, put, restore, rm, stat, sync, tag, watch};
-use ipfs::{add, peers, pin, publications, publish, pubsub, status};
 use output::{Colour, Format, Output};
 
 /// When a command has ended, tasks that still run get this long to clean up.
@@ -82,7 +83,7 @@ Examples:
   dfsctl get dfs://photos/2026/holiday.jpg .
   tar c docs | dfsctl put - dfs://photos/docs.tar
   dfsctl cat dfs://photos/docs.tar | tar t
-  dfsctl add cat.jpg                       # published: everybody can get it by its CID
+  dfsctl ipfs add cat.jpg                  # published: anyone can read it by its CID
   dfsctl --timeout 60 ls dfs://photos/     # waits longer for a cluster that is slow or far away
 
 Addresses are dfs://BUCKET/KEY, s3://BUCKET/KEY or /BUCKET/KEY. Write `--` before a name that begins with a dash.
@@ -145,17 +146,10 @@ enum Command {
     Share(link::ShareArgs),
     Upload(upload::UploadArgs),
     Import(import::ImportArgs),
-    Add(add::AddArgs),
-    Publish(publish::PublishArgs),
-    Unpublish(publish::UnpublishArgs),
-    Publications(publications::PublicationsArgs),
-    Pin(pin::PinArgs),
+    Ipfs(ipfs::commands::IpfsArgs),
+    #[command(flatten)]
+    IpfsAlias(ipfs::commands::Aliased),
     Status(status::StatusArgs),
-    Peers(peers::PeersArgs),
-    #[command(name = "findprovs")]
-    FindProvs(peers::FindprovsArgs),
-    Dht(peers::DhtArgs),
-    Pubsub(pubsub::PubsubArgs),
     Bucket(bucket::BucketArgs),
     Node(node::NodeArgs),
     Cluster(cluster::ClusterArgs),
@@ -189,7 +183,7 @@ enum Command {
 
 /// The whole command line, with its examples and groups.
 fn command() -> clap::Command {
-    command_groups::with_groups(examples::with_examples(Cli::command()))
+    command_groups::with_groups(examples::with_examples(ipfs::commands::hide_aliases(Cli::command())))
 }
 
 fn main() -> ExitCode {
@@ -202,6 +196,10 @@ fn main() -> ExitCode {
         }
     };
     let mut command = command();
+    // clap gives `dfsctl help` and `dfsctl --help` the same template. Subcommands have their own.
+    if !line.iter().any(|word| word == "help") {
+        command = command_groups::with_overview(command);
+    }
     let parsed = command
         .try_get_matches_from_mut(line)
         .and_then(|matches| Cli::from_arg_matches(&matches).map(|cli| (cli, matches)));
@@ -304,16 +302,9 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Share(args) => link::run(args, &context).await,
         Command::Upload(args) => upload::run(args, &context).await,
         Command::Import(args) => import::run(args, &context).await,
-        Command::Add(args) => add::run(args, &context).await,
-        Command::Publish(args) => publish::publish(args, &context).await,
-        Command::Unpublish(args) => publish::unpublish(args, &context).await,
-        Command::Publications(args) => publications::run(args, &context).await,
-        Command::Pin(args) => pin::run(args, &context).await,
+        Command::Ipfs(args) => ipfs::commands::run(args, &context).await,
+        Command::IpfsAlias(command) => command.run(&context).await,
         Command::Status(args) => status::run(args, &context).await,
-        Command::Peers(args) => peers::peers(args, &context).await,
-        Command::FindProvs(args) => peers::findprovs(args, &context).await,
-        Command::Dht(args) => peers::dht(args, &context).await,
-        Command::Pubsub(args) => pubsub::run(args, &context).await,
         Command::Bucket(args) => bucket::run(args, &context).await,
         Command::Node(args) => node::run(args, &context).await,
         Command::Cluster(args) => cluster::run(args, &context).await,

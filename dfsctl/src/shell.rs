@@ -40,7 +40,13 @@ pub(crate) fn completions(args: &CompletionsArgs, context: &Context) -> Result<(
 pub(crate) fn man(args: &ManArgs, context: &Context) -> Result<(), CliError> {
     let writing = |error| CliError::io(format_args!("writing to {}", args.folder.display()), error);
     std::fs::create_dir_all(&args.folder).map_err(writing)?;
-    clap_mangen::generate_to(crate::command(), &args.folder).map_err(writing)?;
+    let mut command = crate::command().disable_help_subcommand(true);
+    command.build();
+    // clap_mangen skips hidden commands. They are released names, whose pages stay.
+    let hidden: Vec<_> = command.get_subcommands().filter(|inner| inner.is_hide_set()).cloned().collect();
+    for command in hidden.into_iter().chain([command]) {
+        clap_mangen::generate_to(command, &args.folder).map_err(writing)?;
+    }
     let value = json!({ "folder": args.folder });
     context.output.result(&value, || format!("manual pages are in {}", args.folder.display()))
 }

@@ -75,6 +75,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("node ls", "node ls"),
     ("node show", "node show n1"),
     ("cluster status", "cluster status"),
+    ("cluster status", "status"),
     ("cluster balance", "cluster balance --dry-run --add 1T,rack"),
     ("cluster workers pause", "cluster workers pause lifecycle"),
     ("cluster workers", "cluster workers"),

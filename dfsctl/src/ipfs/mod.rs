@@ -3,15 +3,16 @@
 //! Users and their files are reached through the SDK. Content by its CID comes through a gateway ([`gateway`]), because it
 //! can be that of another user, or not be in the cluster at all.
 
-pub(crate) mod add;
+mod add;
+pub(crate) mod commands;
 pub(crate) mod fetch;
 mod fetched;
 mod gateway;
-pub(crate) mod peers;
-pub(crate) mod pin;
-pub(crate) mod publications;
-pub(crate) mod publish;
-pub(crate) mod pubsub;
+mod peers;
+mod pin;
+mod publications;
+mod publish;
+mod pubsub;
 pub(crate) mod status;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -26,6 +27,10 @@ use crate::CliError;
 
 /// Stands for no profile.
 const NONE: &str = "none";
+
+/// Follows the CIDs of new publications. It goes to standard error, because scripts read the CIDs from standard output.
+const NOW_PUBLIC: &str = "published: anyone can now read this content by its CID, without credentials. \
+                          `dfsctl ipfs unpublish CID` ends that, but cannot recall copies that others have fetched";
 
 /// The names of profiles, for options.
 pub(crate) fn profiles() -> impl TypedValueParser<Value = Profile> {
@@ -95,7 +100,7 @@ async fn look(gateway: &Gateway, cid: &Cid) -> Result<Item, CliError> {
     ipfs_content::look(gateway, cid).await.map_err(|error| {
         CliError::hinted(error, ErrorCode::NotFound, || {
             format!(
-                "it is not published here. If the gateway has a bridge to IPFS, `dfsctl findprovs {cid}` says who else should have it"
+                "it is not published here. If the gateway has a bridge to IPFS, `dfsctl ipfs findprovs {cid}` says who else should have it"
             )
         })
     })

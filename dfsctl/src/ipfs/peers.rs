@@ -1,4 +1,4 @@
-//! `dfsctl peers`, `dfsctl findprovs` and `dfsctl dht`: what the bridge to IPFS knows. A gateway asks it for us.
+//! `dfsctl ipfs peers`, `dfsctl ipfs findprovs` and `dfsctl ipfs dht`: what the bridge to IPFS knows. A gateway asks it for us.
 
 use dfs_client::{DfsError, ErrorCode};
 use dfs_types::percent;
@@ -10,7 +10,7 @@ use crate::{CliError, Context, format, table};
 /// Show the peers of IPFS to which the cluster is connected
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl peers\n  dfsctl peers --connect /ip4/192.0.2.7/tcp/4001/p2p/12D3KooW...\n\nThe first lines say whether and where other peers reach the cluster."
+    after_help = "Examples:\n  dfsctl ipfs peers\n  dfsctl ipfs peers --connect /ip4/192.0.2.7/tcp/4001/p2p/12D3KooW...\n\nThe first lines say whether and where other peers reach the cluster."
 )]
 pub(crate) struct PeersArgs {
     /// Connect to this peer first, as an administrator. The address ends with /p2p/ and the id of the peer
@@ -21,7 +21,7 @@ pub(crate) struct PeersArgs {
 /// Find peers of IPFS that have some content
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl findprovs QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n  dfsctl findprovs ipfs://CID/cat.jpg"
+    after_help = "Examples:\n  dfsctl ipfs findprovs QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n  dfsctl ipfs findprovs ipfs://CID/cat.jpg"
 )]
 pub(crate) struct FindprovsArgs {
     /// A CID, or an address such as ipfs://CID/path
@@ -32,7 +32,7 @@ pub(crate) struct FindprovsArgs {
 /// Show how the cluster takes part in the distributed hash table of IPFS
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl dht\n\nOther peers find published content through this table. Roots of files and folders are announced there, and not each block."
+    after_help = "Examples:\n  dfsctl ipfs dht\n\nOther peers find published content through this table. Roots of files and folders are announced there, and not each block."
 )]
 pub(crate) struct DhtArgs {}
 
@@ -63,7 +63,7 @@ pub(crate) async fn peers(args: PeersArgs, context: &Context) -> Result<(), CliE
         ];
         let own: Vec<_> = first.into_iter().chain(own).collect();
         if peers.is_empty() {
-            context.output.note("no peer is connected: `dfsctl peers --connect` connects one");
+            context.output.note("no peer is connected: `dfsctl ipfs peers --connect` connects one");
             return table::fields(own);
         }
         format!("{}\n\n{}", table::fields(own), list(&peers))

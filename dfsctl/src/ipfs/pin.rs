@@ -1,4 +1,4 @@
-//! `dfsctl pin`: keeps content in the cluster, also if others have published it.
+//! `dfsctl ipfs pin`: keeps content in the cluster, also if others have published it.
 
 use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, Memory, Progress};
@@ -21,7 +21,7 @@ const CONTENT_BYTES: u64 = 64 * MIB;
 /// Keep content of IPFS in the cluster, also if nobody else has it any more
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl pin add ipfs://CID\n  dfsctl pin ls\n  dfsctl pin rm CID\n\nOther programs can use the pinning service API, which the gateways have at /pins. Both show the same pins."
+    after_help = "Examples:\n  dfsctl ipfs pin add ipfs://CID\n  dfsctl ipfs pin ls\n  dfsctl ipfs pin rm CID\n\nOther programs can use the pinning service API, which the gateways have at /pins. Both show the same pins."
 )]
 pub(crate) struct PinArgs {
     #[command(subcommand)]
@@ -31,6 +31,9 @@ pub(crate) struct PinArgs {
 #[derive(Subcommand, Debug)]
 enum PinCommand {
     /// Get content, store it like any other file, and publish it under the same CID
+    #[command(
+        after_help = "Examples:\n  dfsctl ipfs pin add ipfs://CID --name thesis\n  dfsctl ipfs pin add CID --to dfs://archive/"
+    )]
     Add {
         /// A CID, or an address such as ipfs://CID/path
         #[arg(value_name = "CID")]
@@ -43,8 +46,12 @@ enum PinCommand {
         name: Option<String>,
     },
     /// List your pins, also those that other programs have asked for
+    #[command(
+        after_help = "Examples:\n  dfsctl ipfs pin ls\n  dfsctl ipfs pin ls --output json | jq -r '.pins[].cid'"
+    )]
     Ls,
     /// Remove pins. Their content is not published any more, and is deleted unless `pin add` got a place with --to
+    #[command(after_help = "Examples:\n  dfsctl ipfs pin rm CID")]
     Rm {
         /// A CID, or the id that `pin ls` shows
         #[arg(value_name = "CID|ID")]
@@ -79,7 +86,7 @@ async fn add(
     }
     let id = record.id();
     context.set_interrupt_message(format!(
-        "interrupted; run the same command again and it goes on. `dfsctl pin rm {id}` gives it up"
+        "interrupted; run the same command again and it goes on. `dfsctl ipfs pin rm {id}` gives it up"
     ));
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, Some(0));
@@ -93,9 +100,9 @@ async fn add(
     };
     if error.code == ErrorCode::VersionMismatch {
         if let Err(error) = pins.clean_up(&record).await {
-            context.output.note(format!("`dfsctl pin rm {id}` removes what is left: {error}"));
+            context.output.note(format!("`dfsctl ipfs pin rm {id}` removes what is left: {error}"));
         }
-        let message = "the pin was removed, or somebody else works on it now: `dfsctl pin ls` shows it";
+        let message = "the pin was removed, or somebody else works on it now: `dfsctl ipfs pin ls` shows it";
         return Err(DfsError::new(error.code, message).into());
     }
     // Without any content there is nothing to go on with.
@@ -106,16 +113,18 @@ async fn add(
         // If the cluster does not answer, the note stays as it was, and the next command goes on all the same.
         let _ = pins.save(&mut record).await;
         return Err(CliError::from(error).with_hint(format!(
-            "what is stored stays: run the same command again, and it goes on. `dfsctl pin rm {id}` gives it up"
+            "what is stored stays: run the same command again, and it goes on. `dfsctl ipfs pin rm {id}` gives it up"
         )));
     }
     // The first error is what matters.
     if let Err(error) = pins.remove(record).await {
-        context.output.note(format!("`dfsctl pin rm {id}` removes what is left: {error}"));
+        context.output.note(format!("`dfsctl ipfs pin rm {id}` removes what is left: {error}"));
     }
     let error = if error.code == ErrorCode::NotFound { error.context("nothing was stored") } else { error };
     Err(CliError::hinted(error, ErrorCode::Unimplemented, || {
-        format!("nothing was stored; `dfsctl get ipfs://{cid}` gets the content, and `dfsctl add` stores it")
+        format!(
+            "nothing was stored; `dfsctl get ipfs://{cid}` gets the content, and `dfsctl ipfs add` stores it"
+        )
     }))
 }
 
@@ -181,7 +190,7 @@ async fn list(client: &Client, context: &Context) -> Result<(), CliError> {
     let value = json!({ "pins": records.iter().map(pin_json).collect::<Vec<_>>() });
     context.output.result(&value, || {
         if records.is_empty() {
-            context.output.note("there are no pins: `dfsctl pin add CID` keeps content here");
+            context.output.note("there are no pins: `dfsctl ipfs pin add CID` keeps content here");
             return String::new();
         }
         let row = |record: &Record| {
@@ -214,7 +223,7 @@ async fn remove(client: &Client, pin: &str, context: &Context) -> Result<(), Cli
     };
     let Some(pins) = Pins::find(client).await?.filter(|_| !found.is_empty()) else {
         let error = DfsError::new(ErrorCode::NotFound, format!("there is no pin {}", format::printable(pin)));
-        return Err(CliError::from(error).with_hint("`dfsctl pin ls` lists yours"));
+        return Err(CliError::from(error).with_hint("`dfsctl ipfs pin ls` lists yours"));
     };
     context.set_interrupt_message("interrupted; the same command goes on");
     for record in &found {
@@ -273,7 +282,7 @@ pub(super) async fn note_unpublished(client: &Client, paths: &[String], context:
         let path = format::printable(&format!("dfs:/{}", record.path));
         let cid = &record.pin.cid;
         context.output.note(format!(
-            "{path} stays there, because it was pinned: `dfsctl pin rm {cid}` removes it, and `dfsctl pin add {cid}` publishes it again"
+            "{path} stays there, because it was pinned: `dfsctl ipfs pin rm {cid}` removes it, and `dfsctl ipfs pin add {cid}` publishes it again"
         ));
     }
 }

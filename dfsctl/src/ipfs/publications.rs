@@ -1,4 +1,4 @@
-//! `dfsctl publications`: what is published.
+//! `dfsctl ipfs publications`: what is published.
 
 use dfs_client::v1::{DagProfile, ListPublicationsRequest, PublicationInfo};
 use dfs_client::{DfsError, ErrorCode};
@@ -12,7 +12,7 @@ use crate::{CliError, Context, format, table};
 /// List what is published, with its CIDs
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl publications\n  dfsctl publications dfs://nft/metadata/\n  dfsctl publications --output json | jq -r '.publications[] | select(.folder) | .cid'"
+    after_help = "Examples:\n  dfsctl ipfs publications\n  dfsctl ipfs publications dfs://nft/metadata/\n  dfsctl ipfs publications --output json | jq -r '.publications[] | select(.folder) | .cid'"
 )]
 pub(crate) struct PublicationsArgs {
     /// Only what is at dfs://BUCKET/PREFIX and below [default: all buckets that you can list]
@@ -40,7 +40,7 @@ pub(crate) async fn run(args: PublicationsArgs, context: &Context) -> Result<(),
     let value = json!({ "publications": found.iter().map(publication_json).collect::<Vec<_>>() });
     context.output.result(&value, || {
         if found.is_empty() {
-            context.output.note("nothing is published: `dfsctl add FILE` stores and publishes a file");
+            context.output.note("nothing is published: `dfsctl ipfs add FILE` stores and publishes a file");
             return String::new();
         }
         let row = |publication: &PublicationInfo| {

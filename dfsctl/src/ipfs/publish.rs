@@ -1,4 +1,4 @@
-//! `dfsctl publish` and `dfsctl unpublish`.
+//! `dfsctl ipfs publish` and `dfsctl ipfs unpublish`.
 
 use dfs_client::v1::{ListPublicationsRequest, PublicationInfo, UnpublishRequest};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Progress, StillPublished};
@@ -7,7 +7,7 @@ use ipfs_format::digest_of;
 use serde_json::json;
 
 use super::publications::publication_json;
-use super::{Gateway, cid_of, content_address, pin, profiles, published_cid};
+use super::{Gateway, NOW_PUBLIC, cid_of, content_address, pin, profiles, published_cid};
 use crate::file::address::Address;
 use crate::file::not_found::{explained, is_directory};
 use crate::progress::Bar;
@@ -21,7 +21,7 @@ const MOST_PRINTED: usize = 20;
 /// Publish a file or a folder that is in the cluster, and print its CID
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl publish dfs://photos/cat.jpg\n  dfsctl publish dfs://nft/metadata/\n  dfsctl publish --profile unixfs-v1-2025 dfs://photos/film.mkv\n\nEverybody who knows or guesses the CID can read the content. If the file changes, the CID still stands for the old content, as\nlong as the bucket keeps that. `dfsctl add` stores files and publishes them at once, and `dfsctl bucket set --publish` does so\nwith all files that a bucket gets."
+    after_help = "Examples:\n  dfsctl ipfs publish dfs://photos/cat.jpg\n  dfsctl ipfs publish dfs://nft/metadata/\n  dfsctl ipfs publish --profile unixfs-v1-2025 dfs://photos/film.mkv\n\nEverybody who knows or guesses the CID can read the content. If the file changes, the CID still stands for the old content, as\nlong as the bucket keeps that. `dfsctl ipfs add` stores files and publishes them at once, and `dfsctl bucket set --publish` does so\nwith all files that a bucket gets."
 )]
 pub(crate) struct PublishArgs {
     /// dfs://BUCKET/KEY of a file or a folder
@@ -38,7 +38,7 @@ pub(crate) struct PublishArgs {
 /// Stop publishing a file or a folder
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl unpublish dfs://photos/cat.jpg        in all its versions\n  dfsctl unpublish dfs://nft/metadata/         with all files in it\n  dfsctl unpublish QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n\nThe files stay in the cluster. Copies that others have fetched stay where they are: nobody can call them back."
+    after_help = "Examples:\n  dfsctl ipfs unpublish dfs://photos/cat.jpg        in all its versions\n  dfsctl ipfs unpublish dfs://nft/metadata/         with all files in it\n  dfsctl ipfs unpublish QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n\nThe files stay in the cluster. Copies that others have fetched stay where they are: nobody can call them back."
 )]
 pub(crate) struct UnpublishArgs {
     /// dfs://BUCKET/KEY of a file or a folder, or a CID
@@ -83,7 +83,9 @@ pub(crate) async fn publish(args: PublishArgs, context: &Context) -> Result<(), 
     let value = publication_json(&published);
     context
         .output
-        .result(&value, || published_cid(&published).as_ref().map(Cid::to_string).unwrap_or_default())
+        .result(&value, || published_cid(&published).as_ref().map(Cid::to_string).unwrap_or_default())?;
+    context.output.note(NOW_PUBLIC);
+    Ok(())
 }
 
 /// Whether there is a file with this name. A folder can have the same one.
@@ -112,7 +114,7 @@ pub(crate) async fn unpublish(args: UnpublishArgs, context: &Context) -> Result<
     };
     if ended == 0 {
         let error = DfsError::new(ErrorCode::NotFound, format!("nothing is published as {name}"));
-        return Err(CliError::from(error).with_hint("`dfsctl publications` lists what is"));
+        return Err(CliError::from(error).with_hint("`dfsctl ipfs publications` lists what is"));
     }
     let value = json!({
         "name": name,
@@ -140,10 +142,10 @@ fn print_still_published(still: &StillPublished, output: Output) {
         output.note(format!("there are {} more such paths", still.publications.len() - MOST_PRINTED));
     }
     if !still.publications.is_empty() {
-        output.note("`dfsctl unpublish CID` ends a CID in all buckets that you manage");
+        output.note("`dfsctl ipfs unpublish CID` ends a CID in all buckets that you manage");
     }
     if still.is_partial {
-        output.note("the search for other paths with the same content was not complete: `dfsctl status CID` shows those of one CID");
+        output.note("the search for other paths with the same content was not complete: `dfsctl ipfs status CID` shows those of one CID");
     }
 }
 

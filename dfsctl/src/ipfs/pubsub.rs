@@ -1,4 +1,4 @@
-//! `dfsctl pubsub sub`: the announcements that the bridge to IPFS sends and receives. A gateway polls it for us.
+//! `dfsctl ipfs pubsub sub`: the announcements that the bridge to IPFS sends and receives. A gateway polls it for us.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const POLL: Duration = Duration::from_millis(500);
 /// Follow the announcements of newly published content on IPFS PubSub
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl pubsub sub\n\nThe bridge to IPFS needs the setting pubsub = true. To try it: DFS_PUBSUB=true dfsctl dev up --ipfs"
+    after_help = "Examples:\n  dfsctl ipfs pubsub sub\n\nThe bridge to IPFS needs the setting pubsub = true. To try it: DFS_PUBSUB=true dfsctl dev up --ipfs"
 )]
 pub(crate) struct PubsubArgs {
     #[command(subcommand)]
@@ -26,7 +26,7 @@ pub(crate) struct PubsubArgs {
 enum PubsubCommand {
     /// Print each CID that a bridge of this cluster announces, until Ctrl-C
     #[command(
-        after_help = "Examples:\n  dfsctl pubsub sub\n  dfsctl pubsub sub --recent --count 1\n  dfsctl pubsub sub --output json | jq -r .cid\n\nAnnouncements are hints and can be lost. `dfsctl publications` lists what is published."
+        after_help = "Examples:\n  dfsctl ipfs pubsub sub\n  dfsctl ipfs pubsub sub --recent --count 1\n  dfsctl ipfs pubsub sub --output json | jq -r .cid\n\nAnnouncements are hints and can be lost. `dfsctl ipfs publications` lists what is published."
     )]
     Sub {
         /// Begin with the latest announcements that the bridge still has

@@ -1,4 +1,4 @@
-//! `dfsctl status`: what the cluster knows of some content.
+//! `dfsctl ipfs status`: what the cluster knows of some content.
 
 use dfs_client::v1::{ChunkLocations, FileInfo, ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, ErrorCode, FileRef};
@@ -19,18 +19,18 @@ const TOGETHER: usize = 16;
 /// Show content by its CID: its size, whether it is here, pinned or published, and where its copies are
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl status QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n  dfsctl status ipfs://CID/cat.jpg\n\n`dfsctl cluster status` shows the cluster, and `dfsctl stat` a file by its name."
+    after_help = "Examples:\n  dfsctl ipfs status QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n  dfsctl ipfs status ipfs://CID/cat.jpg\n\n`dfsctl status` shows the cluster, and `dfsctl stat` a file by its name."
 )]
 pub(crate) struct StatusArgs {
     /// A CID, or an address such as ipfs://CID/path
     #[arg(value_name = "CID")]
-    content: String,
+    pub(super) content: String,
 }
 
-pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliError> {
+pub(crate) async fn run(content: &str, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let gateway = || Gateway::new(&client);
-    let address = must_be_content(&args.content)?;
+    let address = must_be_content(content)?;
     let cid = cid_of(&address, gateway).await?;
     let mut published = match digest_of(&cid) {
         Some(digest) => {
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliEr
     })?;
     if !known.is_here {
         context.output.note(format!(
-            "`dfsctl pin add {cid}` keeps it here; `dfsctl findprovs {cid}` names peers that have it"
+            "`dfsctl ipfs pin add {cid}` keeps it here; `dfsctl ipfs findprovs {cid}` names peers that have it"
         ));
     }
     Ok(())

@@ -74,6 +74,42 @@ async fn what_was_added_before_is_not_stored_again() {
     assert_eq!(changed["/bucket/site/d/film"], stored["/bucket/site/d/film"]);
 }
 
+/// `dfsctl add` looks like `put`, and published the file without saying so.
+#[tokio::test(flavor = "multi_thread")]
+async fn publishing_says_that_anyone_can_read_the_file() {
+    let shell = Shell::new().await;
+    shell.write("a", b"a");
+    let add = ["add", "a", "--to", "dfs://bucket/"];
+    let added = shell.json(&add).await;
+    let with_address = format!("{}  dfs://bucket/a\n", cid(&added));
+    let alone = format!("{}\n", cid(&added));
+    for (args, printed) in [
+        (add.to_vec(), &with_address),
+        ([&["ipfs"], &add[..]].concat(), &with_address),
+        (vec!["ipfs", "publish", "dfs://bucket/a"], &alone),
+    ] {
+        let output = shell.run(&args).await;
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            said.contains("anyone can now read") && said.contains("dfsctl ipfs unpublish"),
+            "{args:?}: {said}"
+        );
+        assert_eq!(&String::from_utf8_lossy(&output.stdout), printed);
+    }
+    let quiet = shell.run(&[&add[..], &["--quiet"]].concat()).await;
+    assert_eq!((quiet.stdout, quiet.stderr), (alone.into_bytes(), Vec::new()));
+
+    assert_eq!(
+        shell.json(&["ipfs", "status", cid(&added)]).await,
+        shell.json(&["status", cid(&added)]).await
+    );
+    shell.ok(&["ipfs", "unpublish", cid(&added)]).await;
+    assert_eq!(
+        shell.json(&["ipfs", "publications", "dfs://bucket/"]).await["publications"],
+        serde_json::json!([])
+    );
+}
+
 /// `dfsctl status` once said that a deleted file was still stored and published.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_file_is_not_published() {

@@ -3,6 +3,7 @@
 mod balance;
 mod blank_files;
 mod countdown;
+mod help;
 mod input;
 mod ipfs;
 mod restoring;

@@ -296,7 +296,7 @@ fn needs_webrtc(name: &str) -> Result<(), DfsError> {
 /// A peer id, or an address that ends in one.
 fn publisher(text: &str) -> Result<PeerId, DfsError> {
     let id = text.trim().trim_end_matches('/').rsplit("/p2p/").next().unwrap_or_default();
-    let what = "is no peer id: `dfsctl peers` shows that of a bridge as its own id";
+    let what = "is no peer id: `dfsctl ipfs peers` shows that of a bridge as its own id";
     id.parse().map_err(|_| wrong("pubsub_publishers", &format!("{text:?} {what}")))
 }
 

@@ -122,7 +122,7 @@ mod tests {
         assert_eq!(Folder::find(root, true).err().unwrap().exit, crate::Exit::Usage);
     }
 
-    /// `dfsctl add .` published `.env` and `.git`, and the folder had another CID than with `ipfs add`.
+    /// `dfsctl ipfs add .` published `.env` and `.git`, and the folder had another CID than with `ipfs add`.
     #[test]
     fn hidden_files_are_left_out() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! `dfsctl add`: stores files and folders, and publishes them. `add/folder.rs` finds what is in a folder, and `add/file.rs` adds a
+//! `dfsctl ipfs add`: stores files and folders, and publishes them. `add/folder.rs` finds what is in a folder, and `add/file.rs` adds a
 //! file.
 
 mod file;
@@ -17,7 +17,7 @@ use serde_json::json;
 
 use self::file::{Added, Adder, Job, described};
 use self::folder::{Folder, Kind, Thing};
-use super::{profiles, published_cid};
+use super::{NOW_PUBLIC, profiles, published_cid};
 use crate::file::address::{Address, key_of, local_name};
 use crate::file::batch::{Failure, LARGE_BYTES, PrintReport as _, check_names, longest_call_ms, run_all};
 use crate::file::not_found::of_bucket;
@@ -27,16 +27,16 @@ use tool_kit::resume::notes_folder;
 
 const EXAMPLES: &str = "\
 Examples:
-  dfsctl add cat.jpg                               stores it, publishes it, and prints its CID
-  dfsctl add metadata --to dfs://nft/              a folder, as dfs://nft/metadata/
-  dfsctl add --profile unixfs-v1-2025 film.mkv     a CID that begins with `baf`
-  cid=$(dfsctl add --quiet cat.jpg)                only the CID
+  dfsctl ipfs add cat.jpg                               stores it, publishes it, and prints its CID
+  dfsctl ipfs add metadata --to dfs://nft/              a folder, as dfs://nft/metadata/
+  dfsctl ipfs add --profile unixfs-v1-2025 film.mkv     a CID that begins with `baf`
+  cid=$(dfsctl ipfs add --quiet cat.jpg)                only the CID
 
 Everybody who knows or guesses the CID can read the content, here and from others who have fetched it. The CID is the one \
 that other programs for IPFS compute. As with them, hidden files in folders are left out, unless you say -H.
 
 Without --to, files go to a bucket of your own, which keeps all versions. So a CID stays good if you add another file with \
-the same name. `dfsctl publications` lists what is published, and `dfsctl unpublish` ends that.
+the same name. `dfsctl ipfs publications` lists what is published, and `dfsctl ipfs unpublish` ends that.
 
 What was added before and has not changed is not stored again. So an interrupted command goes on if you repeat it.";
 
@@ -165,6 +165,10 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<(), CliError
         };
         done.iter().map(line).collect::<Vec<_>>().join("\n")
     })?;
+    // The files of a folder are published also if the folder has no CID yet.
+    if !done.is_empty() || !added.is_empty() {
+        context.output.note(NOW_PUBLIC);
+    }
     for address in without_cid {
         let address = format::printable(&address.to_string());
         context.output.note(format!("{address} has no CID yet, because that stands for all files in it"));

@@ -1,5 +1,5 @@
 //! Announcements of new roots over gossipsub: the cluster's topic, the format of a message, and which messages are accepted.
-//! Receiving one never pins or fetches. [`inbox`] keeps the latest ones for `dfsctl pubsub sub`.
+//! Receiving one never pins or fetches. [`inbox`] keeps the latest ones for `dfsctl ipfs pubsub sub`.
 
 pub mod inbox;
 
