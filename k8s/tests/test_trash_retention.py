@@ -29,7 +29,9 @@ class TrashRetention(unittest.TestCase):
                 ((*bucket(keep=value), "--set", "mode=standalone"), "the bucket photos"),
                 (volumes(keep=value), "csi.storageClass.parameters"),
             ):
-                self.assertRegex(notes(*flags), f"WARNING: keep: 30 of {owner} means 30 seconds[^$]*trashRetention: 30d")
+                said = notes(*flags)
+                self.assertIn(f"WARNING: keep: 30 of {owner} means 30 seconds", said)
+                self.assertIn("trashRetention: 30d", said)
 
     def test_the_notes_warn_of_minutes_that_may_be_months(self):
         for key in ("keep", "trashRetention"):
