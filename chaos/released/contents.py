@@ -2,7 +2,10 @@
 
 import hashlib
 import json
+import math
 import re
+import zipfile
+from pathlib import Path
 from typing import Any
 
 import responses
@@ -14,10 +17,18 @@ JSON = ["dfsctl", "--output", "json"]
 NOT_FOUND, DENIED, HTTP_ERROR = 3, 5, 22
 # In the cluster's folder: what `dfsctl share --upload` has printed.
 UPLOAD_LINK = "upload-link.json"
+# The same of a link that is bound to its folder.
+BOUND_LINK = "bound-link.json"
+CUT_FILE, CUT_LINES = "dfs://packed/cut-by-content", 200_000
 
 
 def content(label: str, length: int) -> bytes:
     return hashlib.shake_128(label.encode()).digest(length)
+
+
+def numbered_lines(count: int) -> bytes:
+    """It compresses well, and a rolling hash sees other bytes at each position."""
+    return b"".join(b"%59d\n" % number for number in range(count))
 
 
 class Contents:
@@ -236,6 +247,81 @@ class Contents:
         self.dfsctl("pki", "check-kit", ".")
         self.dfsctl("cluster", "backup", "backup")
         self.show("cluster", "backup-schedule", "ls")
+
+    def of_level_11(self, gateway: Any) -> None:
+        """Compressed files, one that is cut by content, bound shares that have followed a rename, and a website."""
+        self.dfsctl("bucket", "create", "packed", "--compression=zstd")
+        text = numbered_lines(2000)
+        self.put("dfs://packed/text", text)
+        self.expect("dfs://packed/text", text)
+        self.reads.append(([*self.signed_curl("s3.env"), f"https://{gateway['address']}/packed/text"], text))
+        self.file("dfs://packed/incompressible", 17_000)
+        dump = numbered_lines(CUT_LINES)
+        self.put(CUT_FILE, dump, "--cut-by-content")
+        self.expect(CUT_FILE, dump)
+        stored = self.dfsctl("stat", CUT_FILE)
+        # The cuts follow from a random secret, so now and then there are as few as fixed ones. Then record again.
+        assert stored["chunk_count"] > math.ceil(len(dump) / (4 << 20)), stored
+        assert stored["compressed_size"] < len(dump) / 10, stored
+        self.show("bucket", "show", "packed")
+
+        self.dfsctl("bucket", "create", "bound")
+        self.dfsctl("share", "policy", "bound", "--makers=owner")
+        self.put("dfs://bound/first/a", b"before the grant")
+        self.put("dfs://bound/first/a", b"shared")
+        self.dfsctl("share", "grant", "dfs://bound/first/", "bob+guest", "--edit")
+        link = self.dfsctl("share", "dfs://bound/first/", "--expires=never", "--label=for Bob", "--title=Plans")
+        (self.programs.cluster / BOUND_LINK).write_text(json.dumps(link))
+        self.dfsctl("mv", "-r", "--keep-links", "dfs://bound/first/", "dfs://bound/second/")
+        self.reads.append(([*CURL, f"{link['url']}/a"], b"shared"))
+        self.expect("dfs://bound/second/a", b"shared", "--config=bob.toml")
+        self.show("--config=bob.toml", "stat", "--versions", "dfs://bound/second/a")
+        for words in ["share ls dfs://bound/", "share grants dfs://bound/", "share policy bound"]:
+            self.show(*words.split())
+
+        website = [*self.signed_curl("s3.env"), f"https://{gateway['address']}/packed?website="]
+        index = "<IndexDocument><Suffix>index.html</Suffix></IndexDocument>"
+        body = f"<WebsiteConfiguration>{index}</WebsiteConfiguration>"
+        self.programs.output(*website, "-X", "PUT", "-H", "content-type:", "--data-binary", body)
+        self.reads.append((website, self.programs.output(*website)))
+
+    def imported_users(self, gateway: Any, source: Path, address: str) -> None:
+        """Users, keys and a group from an export in MinIO's form. `source` is the s3.env of a server with `address`."""
+
+        def key(name: str, status: str = "enabled") -> dict[str, str]:
+            variables = f"AWS_ACCESS_KEY_ID={name}\nAWS_SECRET_ACCESS_KEY=for-tests-only-{name}\n"
+            (self.programs.cluster / f"{name}.env").write_text(variables)
+            return {"secretKey": f"for-tests-only-{name}", "status": status}
+
+        def policy(action: str, *resources: str) -> dict[str, Any]:
+            names = [f"arn:aws:s3:::{resource}" for resource in resources]
+            return {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": [action], "Resource": names}]}
+
+        bucket, name = address.removeprefix("dfs://").split("/")
+        of_emil = {"parent": "emil", "claims": {"sa-policy": "inherited-policy"}}
+        export = {
+            "policies": {"all": policy("s3:*", bucket, f"{bucket}/*"), "read": policy("s3:GetObject", f"{bucket}/*")},
+            "users": {"Dora": key("Dora"), "emil": key("emil"), "idle": key("idle"), "gone": key("gone", "disabled")},
+            "groups": {"staff": {"status": "enabled", "members": ["Dora"]}},
+            "svcaccts": {"emil-app": key("emil-app", "on") | of_emil},
+            "user_mappings": {"emil": {"policy": "read"}, "gone": {"policy": "all"}},
+            "group_mappings": {"staff": {"policy": "all"}},
+        }
+        with zipfile.ZipFile(self.programs.cluster / "iam.tmp", "w") as archive:
+            for table, rows in export.items():
+                archive.writestr(f"iam-assets/{table}.json", json.dumps(rows))
+        options = ["--all", "--iam=iam.tmp", "--opaque-etags", f"--s3-credentials={source}"]
+        self.programs.output("dfsctl", "import", *options)
+        self.programs.output("dfsctl", "import", "finish", "--yes", *options)
+
+        url, data = f"https://{gateway['address']}/{bucket}/{name}", self.programs.output("dfsctl", "cat", address)
+        self.expect(address, data)
+        for user in ["Dora", "emil", "emil-app", "idle", "gone"]:
+            is_refused = user in ("idle", "gone")
+            self.reads.append(([*self.signed_curl(f"{user}.env"), url], HTTP_ERROR if is_refused else data))
+        self.reads.append(([*self.signed_curl("emil.env"), "-X", "DELETE", url], HTTP_ERROR))
+        for words in ["user show dora", "user show gone", f"bucket show {bucket}", f"bucket policy {bucket}"]:
+            self.show(*words.split())
 
     def responses(self) -> list[dict[str, Any]]:
         """Runs all reads, and checks them against what was written."""

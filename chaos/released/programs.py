@@ -11,6 +11,12 @@ from typing import Any
 TIMEOUT_SECONDS = 300
 
 
+def write_archive(folder: Path, archive: Path, left_out: list[str]) -> None:
+    options = ["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--sparse", "--use-compress-program=xz -9"]
+    options += [f"--exclude={pattern}" for pattern in left_out]
+    subprocess.run(["tar", "--create", *options, f"--file={archive}", f"--directory={folder}", "."], check=True)
+
+
 @dataclasses.dataclass(frozen=True)
 class Programs:
     folder: Path

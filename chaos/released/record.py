@@ -17,9 +17,10 @@ import tempfile
 from pathlib import Path
 
 import interface
+import served
 import unfinished
 from contents import Contents
-from programs import Programs
+from programs import Programs, write_archive
 
 HERE = Path(__file__).resolve().parent
 # Snapshots and a purged log after few entries, and short segments.
@@ -50,9 +51,7 @@ def pack(cluster: Path, archive: Path) -> None:
     for server in plan["servers"]:
         server["process"] = None
     (cluster / "plan.json").write_text(json.dumps(plan, indent=2))
-    options = ["--sort=name", "--owner=0", "--group=0", "--numeric-owner", "--sparse", "--use-compress-program=xz -9"]
-    options += [f"--exclude={pattern}" for pattern in LEFT_OUT]
-    subprocess.run(["tar", "--create", *options, f"--file={archive}", f"--directory={cluster}", "."], check=True)
+    write_archive(cluster, archive, LEFT_OUT)
 
 
 def record(programs: Programs, sources: Path, first_port: int, target: Path) -> None:
@@ -69,6 +68,11 @@ def record(programs: Programs, sources: Path, first_port: int, target: Path) -> 
                     contents.of_level_9(server)
                 if level >= 10:
                     contents.shared_folders()
+                if level >= 11:
+                    contents.of_level_11(server)
+                    with served.recording(programs, target / served.ARCHIVE) as s3_env:
+                        contents.imported_users(server, s3_env, served.FILE)
+                if level >= 10:
                     contents.of_level_10()
                     unfinished.leave_spool(programs)
                     contents.show("ls", "-r", unfinished.FOLDER)

@@ -1,6 +1,6 @@
-"""What a release leaves for its successor to go on with: a mount's spool, and an upload link that is partly used.
+"""What a release leaves for its successor: a mount's spool, a partly used upload link, bound shares and cuts.
 
-    unfinished.py PROGRAMS CLUSTER    goes on with both, and so changes the data
+    unfinished.py PROGRAMS CLUSTER    goes on with each, and so changes the data
 
 The spool is that of a mount whose commits a quota refused, and which was then killed while a file was open.
 """
@@ -15,7 +15,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from contents import CURL, HTTP_ERROR, UPLOAD_LINK, content
+from contents import BOUND_LINK, CURL, CUT_FILE, CUT_LINES, HTTP_ERROR, NOT_FOUND, UPLOAD_LINK, content, numbered_lines
 from programs import Programs
 
 FOLDER = "dfs://mounted/work/"
@@ -82,11 +82,35 @@ def check_upload_link(programs: Programs) -> None:
     assert programs.run(*send, f"{link}/third", stdin=NEW).returncode == HTTP_ERROR
 
 
+def check_bound_shares(programs: Programs) -> None:
+    """The link and the grant follow another rename, and end with their folder."""
+    link = json.loads((programs.cluster / BOUND_LINK).read_text())["url"]
+    reads = {(*CURL, f"{link}/a"): HTTP_ERROR, ("dfsctl", "--config=bob.toml", "cat", "dfs://bound/third/a"): NOT_FOUND}
+    programs.dfsctl("mv", "-r", "--keep-links", "dfs://bound/second/", "dfs://bound/third/")
+    for command in reads:
+        assert programs.output(*command) == b"shared", command
+    programs.dfsctl("rm", "dfs://bound/third/a")
+    programs.dfsctl("put", "-", "dfs://bound/third/a", stdin=b"private")
+    for command, refusal in reads.items():
+        assert programs.run(*command).returncode == refusal, command
+    print("  the bound shares have followed their folder, and ended with it")
+
+
+def check_cuts(programs: Programs) -> None:
+    """Today's dfsctl cuts where the release did, so it has nothing to send."""
+    put = programs.dfsctl("put", "--cut-by-content", "-", f"{CUT_FILE}-again", stdin=numbered_lines(CUT_LINES))
+    assert put["sent_bytes"] == 0, put
+    print("  the cuts by content are the same")
+
+
 def main(folder: str, cluster: str) -> None:
     programs = Programs(Path(folder), Path(cluster))
     check_export(programs)
     check_commit(programs)
     check_upload_link(programs)
+    if (programs.cluster / BOUND_LINK).exists():
+        check_bound_shares(programs)
+        check_cuts(programs)
 
 
 if __name__ == "__main__":

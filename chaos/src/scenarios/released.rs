@@ -165,6 +165,10 @@ fn open_whole(release: &Path, cluster: &Cluster, seed: u64) -> Result<()> {
     if cluster.data_dir().join("client-state").is_dir() {
         compare("unfinished.py", cluster, &[])?;
     }
+    let served = release.join("serve.tar.xz");
+    if served.is_file() {
+        compare("served.py", cluster, &[served])?;
+    }
 
     let ledger = Ledger::new(cluster, seed)?;
     ledger.put_some("new")?;
