@@ -42,8 +42,9 @@ def servers(programs: Programs) -> list[str]:
 
 
 def flags(programs: Programs, *command: str) -> Iterator[Name]:
-    """What `--help` shows for this command and those below it."""
-    text, subject = programs.output(*command, "--help").decode(), " ".join(command)
+    """What the help shows for this command and those below it. `dfsctl --help` has only the everyday commands."""
+    subject = " ".join(command)
+    text = programs.output(*command, "help" if subject == "dfsctl" else "--help").decode()
     for short, long in re.findall(r"(?m)^ {2}(?:(-\w)(?:, |\b)| {4}(?=--))(--[\w-]+)?", text):
         yield from (Name("flag", subject, flag) for flag in (short, long) if flag)
     for variable in re.findall(r"\[env:\s+(\w+)", text):
@@ -173,7 +174,9 @@ def is_alias(programs: Programs, name: Name) -> bool:
     if name.kind == "command":
         return programs.run(*command, name.name, "--help").returncode == 0 and not takes_any_word(programs, command)
     if name.kind == "flag":
-        said = programs.run(*command, f"{name.name}=0", "--help").stderr
+        # The parser would take `-q=0` for three flags.
+        flag = f"{name.name}=0" if name.name.startswith("--") else name.name
+        said = programs.run(*command, flag, "--help").stderr
         return b"unexpected argument" not in said and b"unrecognized subcommand" not in said
     if name.kind == "setting":
         with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
