@@ -50,12 +50,12 @@ impl HttpClient {
         let mut roots = TrustRoots::of(Vec::new());
         if let Some(file) = ca {
             let pem = std::fs::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
-            roots = TrustRoots::from_pem(&pem);
+            roots = TrustRoots::from_pem(&pem).map_err(|error| format!("{}: {error}", file.display()))?;
             if roots.is_empty() {
                 return Err(format!("{} has no CA certificate", file.display()));
             }
         } else if url.scheme_str() == Some("https") {
-            roots = TrustRoots::of_system();
+            roots = TrustRoots::of_system()?;
             if roots.is_empty() {
                 return Err("this system has no CA certificates: name a file with them".to_owned());
             }

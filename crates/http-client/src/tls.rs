@@ -3,7 +3,6 @@
 use std::io;
 use std::sync::Arc;
 
-use dfs_types::input::plain_text;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, RootCertStore, SupportedProtocolVersion};
@@ -11,25 +10,32 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// The CAs from which a server's certificate may come. Certificates that rustls cannot use are skipped, because a system's
-/// bundle has some.
+/// The CAs from which a server's certificate may come.
 pub struct TrustRoots(RootCertStore);
 
 impl TrustRoots {
-    /// Skips damaged sections.
-    pub fn from_pem(pem: &[u8]) -> Self {
-        Self::of(CertificateDer::pem_slice_iter(&plain_text(pem)).flatten().collect())
+    /// A block that is damaged, or that rustls cannot use, is an error.
+    pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
+        let mut roots = RootCertStore::empty();
+        for (number, certificate) in (1..).zip(certificates(pem)?) {
+            let added = roots.add(certificate);
+            added.map_err(|error| {
+                format!("certificate {number} cannot be used ({error}): replace or remove it")
+            })?;
+        }
+        Ok(Self(roots))
     }
 
-    /// A damaged section is an error.
-    pub fn from_intact_pem(pem: &[u8]) -> Result<Self, String> {
-        let certificates = CertificateDer::pem_slice_iter(&plain_text(pem)).collect::<Result<Vec<_>, _>>();
-        certificates.map(Self::of).map_err(|error| error.to_string())
-    }
-
-    /// It reads files.
-    pub fn of_system() -> Self {
-        Self::of(rustls_native_certs::load_native_certs().certs)
+    /// It reads files. Certificates that rustls cannot use are skipped, because a system's bundle has some.
+    pub fn of_system() -> Result<Self, String> {
+        let mut all = rustls_native_certs::load_native_certs().certs;
+        // The library reads this file too, but skips what it does not recognize.
+        if let Ok(path) = std::env::var("SSL_CERT_FILE")
+            && let Ok(pem) = std::fs::read(&path)
+        {
+            all.extend(certificates(&pem).map_err(|error| format!("SSL_CERT_FILE: {path}: {error}"))?);
+        }
+        Ok(Self::of(all))
     }
 
     pub(crate) fn of(certificates: Vec<CertificateDer<'static>>) -> Self {
@@ -57,6 +63,13 @@ impl TrustRoots {
         let builder = builder.expect("aws-lc has cipher suites for TLS 1.2 and 1.3");
         builder.with_root_certificates(self.0).with_no_client_auth()
     }
+}
+
+fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
+    let pem = dfs_types::pem::certificates(pem)?;
+    CertificateDer::pem_slice_iter(pem.as_bytes())
+        .collect::<Result<_, _>>()
+        .map_err(|error| error.to_string())
 }
 
 /// The handshake over a socket that the caller has connected. `host` is a name, or an IP address without brackets.

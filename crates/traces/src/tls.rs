@@ -47,10 +47,10 @@ impl Tls {
             ));
         };
         let mut roots = RootCertStore::empty();
-        // A system's bundle may hold one that rustls has no use for.
-        let (added, _) = roots.add_parsable_certificates(certificates(CERTIFICATE, &path)?);
-        if added == 0 {
-            return Err(format!("{CERTIFICATE}: {} holds no authority", path.display()));
+        for (number, certificate) in (1..).zip(certificates(CERTIFICATE, &path)?) {
+            roots.add(certificate).map_err(|error| {
+                format!("{CERTIFICATE}: certificate {number} in {} cannot be used ({error}): replace or remove it", path.display())
+            })?;
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
@@ -61,8 +61,10 @@ impl Tls {
             (None, None) => builder.with_no_client_auth(),
             (Some(certificate), Some(key)) => {
                 let chain = certificates(CLIENT_CERTIFICATE, &certificate)?;
-                // What is wrong with a key is not repeated: it might quote it.
-                let secret = PrivateKeyDer::from_pem_slice(&read(CLIENT_KEY, &key)?)
+                let pem = dfs_types::pem::private_key(&read(CLIENT_KEY, &key)?)
+                    .map_err(|error| format!("{CLIENT_KEY}: {}: {error}", key.display()))?;
+                // What rustls finds wrong with a key is not repeated: it might quote it.
+                let secret = PrivateKeyDer::from_pem_slice(pem.as_bytes())
                     .map_err(|_| format!("{CLIENT_KEY}: {} holds no private key in PEM", key.display()))?;
                 builder
                     .with_client_auth_cert(chain, secret)
@@ -104,7 +106,9 @@ impl Tls {
 }
 
 fn certificates(variable: &str, path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_slice_iter(&read(variable, path)?)
+    let pem = dfs_types::pem::certificates(&read(variable, path)?)
+        .map_err(|error| format!("{variable}: {}: {error}", path.display()))?;
+    let found = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| format!("{variable}: {} cannot be read as PEM: {error}", path.display()))?;
     match found.is_empty() {

@@ -14,7 +14,7 @@ use x509_parser::extensions::GeneralName;
 
 use crate::error::{TransportError, credentials};
 use crate::identity::{Identity, authority_uri};
-use crate::server_key::{PublicKey, ServerKey};
+use crate::server_key::{PublicKey, ServerKey, key_pair};
 use crate::tls::{certificates, clusters_of_authorities};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -51,7 +51,7 @@ impl Authority {
             .first()
             .copied()
             .ok_or_else(|| TransportError::Credentials("the CA certificate names no cluster".to_owned()))?;
-        let key = KeyPair::from_pem(key_pem).map_err(|e| credentials("CA key", e))?;
+        let key = key_pair(key_pem, "CA key")?;
         Ok(Self {
             cluster,
             cert_pem: cert_pem.to_owned(),
@@ -137,7 +137,7 @@ pub fn root_of_key(pem: &str, key: &PublicKey) -> Option<String> {
     const END: &str = "-----END CERTIFICATE-----";
     let roots = pem.split(BEGIN).skip(1).filter_map(|rest| {
         let (base64, _) = rest.split_once(END).filter(|(base64, _)| !base64.contains('-'))?;
-        let section = format!("{BEGIN}{base64}{END}\n");
+        let section = dfs_types::pem::certificates(format!("{BEGIN}{base64}{END}").as_bytes()).ok()?;
         let der = certificates(section.as_bytes()).ok()?.pop()?;
         let (behind, parsed) = x509_parser::parse_x509_certificate(&der).ok()?;
         let is_root = behind.is_empty()

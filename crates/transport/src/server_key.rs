@@ -14,13 +14,19 @@ pub struct ServerKey(pub(crate) KeyPair);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct PublicKey(pub [u8; 65]);
 
+/// `name` begins an error's text.
+pub(crate) fn key_pair(pem: &str, name: &str) -> Result<KeyPair, TransportError> {
+    let pem = dfs_types::pem::private_key(pem.as_bytes()).map_err(|e| credentials(name, e))?;
+    KeyPair::from_pem(&pem).map_err(|e| credentials(name, e))
+}
+
 impl ServerKey {
     pub fn generate() -> Result<Self, TransportError> {
         KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map(Self).map_err(|e| credentials("key", e))
     }
 
     pub fn from_pem(pem: &str) -> Result<Self, TransportError> {
-        let key = KeyPair::from_pem(pem).map_err(|e| credentials("key", e))?;
+        let key = key_pair(pem, "key")?;
         PublicKey::from_slice(key.der_bytes())?;
         Ok(Self(key))
     }

@@ -6,7 +6,6 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 
-use dfs_types::input::plain_text;
 use dfs_types::{ClusterId, Fingerprint};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
@@ -330,17 +329,24 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
 }
 
 pub(crate) fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TransportError> {
-    let chain: Vec<_> = CertificateDer::pem_slice_iter(&plain_text(pem))
+    let pem = dfs_types::pem::certificates(pem).map_err(|e| credentials("certificate", e))?;
+    let chain: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
         .map_err(|e| credentials("certificate", e))?;
     if chain.is_empty() {
         return Err(TransportError::Credentials("no certificate in the file".to_owned()));
     }
+    // rustls looks only at a chain's first certificate, and would send the others as they are.
+    if let Some(index) = chain.iter().position(|der| x509_parser::parse_x509_certificate(der).is_err()) {
+        let why = format!("number {} in the file is damaged: copy it again from its source", index + 1);
+        return Err(credentials("certificate", why));
+    }
     Ok(chain)
 }
 
 pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, TransportError> {
-    PrivateKeyDer::from_pem_slice(&plain_text(pem)).map_err(|e| credentials("key", e))
+    let pem = dfs_types::pem::private_key(pem).map_err(|e| credentials("key", e))?;
+    PrivateKeyDer::from_pem_slice(pem.as_bytes()).map_err(|e| credentials("key", e))
 }
 
 fn roots(ca_pem: &[u8]) -> Result<(Arc<RootCertStore>, Vec<ClusterId>), TransportError> {

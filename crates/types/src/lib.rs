@@ -18,6 +18,8 @@ pub mod input;
 pub mod limits;
 pub mod media_types;
 pub mod path;
+#[doc(hidden)]
+pub mod pem;
 pub mod percent;
 pub mod position;
 pub mod s3_pair;

@@ -179,6 +179,9 @@ impl Rollout<'_> {
             return Ok(*known);
         }
         let pem = self.secrets.named(&set.secret).require(&format!("{}.pem", pod.name))?;
+        let pem = dfs_types::pem::certificates(pem.as_bytes()).map_err(|error| {
+            CliError::failed(format!("{}.pem in the Secret {}: {error}", pod.name, set.secret))
+        })?;
         let wanted = CertificateDer::from_pem_slice(pem.as_bytes()).ok();
         let address = host_and_port(&pod.ip, set.port);
         let stream = dialer(self.client)?.open(&address, &Expect::any(role), &[b"h2"]).await?;

@@ -23,7 +23,7 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     ("http-client", 1, &["dfs-types"]),
     ("transport", 2, &["dfs-types", "admission", "http-client"]),
     // Below what sends traces: servers by server-kit, clients by themselves.
-    ("traces", 1, &[]),
+    ("traces", 1, &["dfs-types"]),
     ("background-work", 1, &["dfs-types"]),
     ("server-kit", 2, &["dfs-types", "admission", "background-work", "traces"]),
     // Only tests use it.
@@ -415,7 +415,7 @@ fn the_table_itself_only_goes_downward() {
             let (below, _) =
                 allowed.get(edge).unwrap_or_else(|| panic!("{name} names no crate of ours: {edge}"));
             let same_layer = *edge == "dfs-types"
-                && ["dfs-proto", "admission", "http-client", "background-work"].contains(name);
+                && ["dfs-proto", "admission", "http-client", "background-work", "traces"].contains(name);
             assert!(below < layer || same_layer, "{name} -> {edge} goes sideways or up");
         }
     }

@@ -60,7 +60,7 @@ impl Webhook {
         }
         let file = |error: String| wrong(format!("webhook_ca: {}: {error}", authorities.display()));
         let pem = std::fs::read(authorities).map_err(|error| file(error.to_string()))?;
-        let roots = TrustRoots::from_intact_pem(&pem).map_err(file)?;
+        let roots = TrustRoots::from_pem(&pem).map_err(file)?;
         if roots.is_empty() {
             return Err(file("it has no certificate of an authority".to_owned()));
         }
