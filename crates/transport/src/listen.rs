@@ -5,6 +5,7 @@
 //! A port without TLS is for servers behind a proxy that has the certificate. It has the same places and limits, and
 //! nobody there is a server of the cluster.
 
+mod plain_http;
 pub(crate) mod unix;
 
 use std::collections::VecDeque;
@@ -252,7 +253,12 @@ async fn handshake(
 ) -> io::Result<Socket> {
     socket.set_nodelay(true)?;
     let Opening::Tls { tls, http1_only } = opening else { return Ok(Socket::Plain(socket)) };
-    *has_begun = socket.peek(&mut [0]).await? > 0;
+    let mut first = [0];
+    *has_begun = socket.peek(&mut first).await? > 0;
+    if plain_http::begins_with(first[0]) {
+        plain_http::refuse(socket).await?;
+        return Err(io::Error::other("the peer speaks HTTP without TLS"));
+    }
     let config = tls.server_config(*http1_only);
     let config = config.ok_or_else(|| io::Error::other("no server certificate"))?;
     let stream = TlsAcceptor::from(config).accept(ReadAhead::new(socket)).await?;
