@@ -30,6 +30,7 @@ use futures::stream;
 use http::header::CONTENT_LENGTH;
 use http::{HeaderMap, Method};
 use server_kit::metrics::MetricsUpkeep;
+use server_kit::wrong_port::{self, Port};
 use server_kit::{Health, Next, Problem, Shutdown, Work, Workers};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -205,6 +206,7 @@ impl Server {
             links: setup.links_on_s3_port.then(|| link_routes.clone()),
         };
         let ipfs_routes = observed(ipfs::router(&ipfs), ipfs_requests.clone());
+        let hints = |own| server_kit::middleware::from_fn_with_state(own, wrong_port::middleware);
         let (mut ports, mut console_address) = (Vec::new(), None);
         if let Some(console) = setup.console {
             let tls = tls.as_ref().filter(|_| console.site != ConsoleSite::Loopback);
@@ -214,7 +216,8 @@ impl Server {
             let scheme = if setup.plain_http { "http" } else { "https" };
             let routes =
                 console::router(&gateway, console, OtherPorts { scheme, s3, web, web_url }, &strangers)
-                    .layer(from_fn_with_state(setup.websites.clone(), domains::guard_console));
+                    .layer(from_fn_with_state(setup.websites.clone(), domains::guard_console))
+                    .layer(hints(Port::Console));
             ports.push((listener, edge(tls.is_some()).around(observed(routes, web_requests.clone()))));
         }
         let pin_routes = web::pins::router(&gateway, &ipfs);
@@ -222,6 +225,7 @@ impl Server {
             observed(website::router(gateway.clone(), setup.websites.clone()), website_requests);
         let web_routes =
             web::router(gateway, ipfs.bridge().cloned()).merge(pin_routes).merge(health.routes());
+        let web_routes = web_routes.layer(hints(Port::Files));
         let web_routes = observed(web_routes, web_requests).merge(link_routes).merge(ipfs_routes);
         let mut web_routes = web_routes.layer(axum::middleware::map_response(web::sandbox::by_default));
         if ipfs.has_own_sites() {

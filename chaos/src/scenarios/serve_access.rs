@@ -9,6 +9,7 @@ use super::{Context, Scenario, amount};
 use crate::browser::Browser;
 use crate::faults::needs;
 use crate::python;
+use crate::scenario::Tier;
 
 pub const SERVE_KEYS: Scenario = Scenario {
     name: "serve-keys",
@@ -32,6 +33,23 @@ pub const SERVE_WEBSITES: Scenario = Scenario {
     run: websites,
     ..Scenario::DEFAULT
 };
+
+pub const SERVE_ADDRESSES: Scenario = Scenario {
+    name: "serve-addresses",
+    about: "The examples of the guide to files over HTTP run as printed, with the variables of s3.env. A request at the wrong port \
+            gets a hint, and so does one without TLS. A chain that was joined without a newline is served whole.",
+    run: addresses,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+fn addresses(_: &Context) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let python = Command::new(needs::program(&["python3"], "python3")?);
+    let status = python::script_without_cluster(python, "serve/addresses.py", folder.path())?.status()?;
+    ensure!(status.success(), "addresses.py has failed: see above");
+    Ok(())
+}
 
 fn keys(_: &Context) -> Result<()> {
     let folder = tempfile::tempdir()?;

@@ -43,6 +43,7 @@ pub mod systemd;
 #[cfg(any(test, feature = "test-folder"))]
 pub mod test_folder;
 pub mod write_stalls;
+pub mod wrong_port;
 
 mod file_stamp;
 

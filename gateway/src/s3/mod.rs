@@ -61,6 +61,7 @@ use http::header::HOST;
 use http::request::Parts;
 use http::{HeaderName, Method};
 use s3_protocol::Operation;
+use server_kit::wrong_port::{Port, has_bearer_token};
 use server_kit::{Health, request_id};
 
 use crate::signed::{caller, caller_of_one_call};
@@ -80,6 +81,7 @@ pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extr
     }
     let (uri, host) = (head.uri.clone(), head.headers.get(HOST).cloned());
     let page = cors::page(gateway, &head);
+    let (meant, has_token) = (Port::meant_by(&head), has_bearer_token(&head));
     let mut name = None;
     let mut answer = serve(gateway, head, body, &mut name).await.unwrap_or_else(|error| {
         let names_nothing = ["NoSuchBucket", "InvalidBucketName"].contains(&error.code());
@@ -88,7 +90,16 @@ pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extr
         let may_be_hosted =
             gateway.behaviour.hosts.is_empty() && virtual_host::could_name_bucket(host.as_ref());
         let needs_hint = may_be_hosted && (names_nothing || is_for_bucket);
-        let error = if needs_hint { error.with_hint(virtual_host::HINT) } else { error };
+        // A path such as /users/ may name a bucket, and so may the host.
+        let hosts = &gateway.behaviour.hosts;
+        let is_hosted =
+            host.as_ref().is_some_and(|host| virtual_host::bucket_in(host.as_bytes(), hosts).is_some());
+        let is_not_s3 = has_token || (!is_hosted && error.code() == "InvalidBucketName");
+        let error = match meant.filter(|meant| is_not_s3 && *meant != Port::S3) {
+            Some(meant) => error.with_hint(&Port::S3.hint(meant)),
+            None if needs_hint => error.with_hint(virtual_host::HINT),
+            None => error,
+        };
         error.about(uri.path()).into_response()
     });
     if let Some((page, bucket)) = page {

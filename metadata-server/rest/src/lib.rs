@@ -38,6 +38,7 @@ use axum::{Json, Router, middleware};
 use http::{HeaderValue, StatusCode};
 use metadata_core::rights::Operation;
 use server_kit::problem::{method_not_allowed, no_such_route};
+use server_kit::wrong_port::{self, Port};
 use server_kit::{Health, Problem};
 use transport::BodyLimits;
 
@@ -83,6 +84,7 @@ pub fn router(rest: Rest, strangers: BodyLimits, health: &Health) -> Router {
         .merge(health.routes())
         .method_not_allowed_fallback(method_not_allowed)
         .merge(with_credential)
+        .layer(server_kit::middleware::from_fn_with_state(Port::Rest, wrong_port::middleware))
         .layer(middleware::from_fn(guard::guard))
 }
 
