@@ -43,7 +43,7 @@ fn small_disk(context: &Context, members: usize) -> Result<()> {
     let disk = Mount::over(&victim.data_dir, DISK_BYTES)?;
     cluster.start_process(&victim.id)?;
     story(context, &cluster, &victim.id, &disk)
-        .with_context(|| format!("{members} members\n{}", cluster.log_tails(12)))
+        .with_context(|| format!("members: {members}\n{}", cluster.log_tails(12)))
 }
 
 fn story(context: &Context, cluster: &Cluster, victim: &str, disk: &Mount) -> Result<()> {

@@ -13,12 +13,13 @@ use dfs_proto::v1::DiskRoom;
 use dfs_types::limits::DISK_REPORT_LIFETIME_MS;
 use tokio::time::Instant;
 
-use crate::space::{is_short, spare};
+use crate::space::{is_reported_short, is_short, spare};
 
 struct Word {
     name: String,
     room: DiskRoom,
     at: Instant,
+    reported_short: bool,
 }
 
 /// The last answers, by raft id.
@@ -31,10 +32,11 @@ impl DiskRooms {
     }
 
     pub fn note(&self, raft_id: u64, name: &str, room: DiskRoom, at: Instant) {
-        let word = Word { name: name.to_owned(), room, at };
-        let before = self.words().insert(raft_id, word);
+        let before = self.words().get(&raft_id).is_some_and(|word| word.reported_short);
+        let reported_short = is_reported_short(before, &room);
+        self.words().insert(raft_id, Word { name: name.to_owned(), room, at, reported_short });
         let DiskRoom { free, total, reserve } = room;
-        match (before.is_some_and(|word| is_short(&word.room)), is_short(&room)) {
+        match (before, reported_short) {
             (false, true) => {
                 tracing::error!(member = name, free, total, reserve, "a voter's disk is down to its reserve");
             }

@@ -55,6 +55,7 @@ pub struct Space {
     device: String,
     settings: SpaceSettings,
     seen: Mutex<Option<v1::DiskRoom>>,
+    reported_short: AtomicBool,
     full: AtomicBool,
     /// Each write looks at the disk first.
     near: AtomicBool,
@@ -74,6 +75,12 @@ impl std::fmt::Debug for Space {
 /// Whether less than the reserve is free.
 pub fn is_short(room: &v1::DiskRoom) -> bool {
     room.free < room.reserve
+}
+
+/// Whether the server's log calls a disk short. A disk at its reserve crosses it with each flush, so it is called short until
+/// it has clearly more.
+pub(crate) fn is_reported_short(was_reported: bool, room: &v1::DiskRoom) -> bool {
+    is_short(room) || (was_reported && spare(room) < room.reserve / 4)
 }
 
 /// Whether a member with this much room takes no entry at all.
@@ -112,6 +119,7 @@ impl Space {
             device: String::new(),
             settings: SpaceSettings::default(),
             seen: Mutex::default(),
+            reported_short: AtomicBool::new(false),
             full: AtomicBool::new(false),
             near: AtomicBool::new(false),
             buffered: Default::default(),
@@ -183,9 +191,10 @@ impl Space {
         gauge!("fs_storage_free_bytes").set(free as f64);
         gauge!("fs_storage_reserve_bytes").set(thresholds.reserve as f64);
         gauge!("fs_storage_ballast_bytes").set(ballast as f64);
-        let before = self.seen.lock().unwrap_or_else(PoisonError::into_inner).replace(now);
+        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
         let reserve = thresholds.reserve;
-        match (before.is_some_and(|room| is_short(&room)), is_short(&now)) {
+        let short = is_reported_short(self.reported_short.load(Ordering::Relaxed), &now);
+        match (self.reported_short.swap(short, Ordering::Relaxed), short) {
             (false, true) => tracing::error!(free, total, reserve, "the disk is down to its reserve"),
             (true, false) => tracing::info!(free, total, reserve, "the disk has room again"),
             _ => {}
