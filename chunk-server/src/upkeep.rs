@@ -3,7 +3,7 @@
 
 mod scrubber;
 
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dfs_types::DfsError;
@@ -68,14 +68,28 @@ impl Work for Compactor {
 
 /// Reads and hashes one chunk that is not quarantined yet. If it is bad or cannot be read, it is quarantined, durably.
 pub fn quarantine_if_damaged(store: &dyn ChunkStore, key: &ChunkKey) -> Result<bool, StoreError> {
-    match check::verify(store, key)? {
-        Verdict::Good | Verdict::Absent => Ok(false),
-        Verdict::Bad(why) => {
-            tracing::error!(chunk = %key, why, "a stored chunk is damaged, and now quarantined");
-            store.quarantine(key)?;
-            Ok(true)
-        }
+    let Verdict::Bad(why) = check::verify(store, key)? else { return Ok(false) };
+    let is_bad = quarantine_if_still_bad(store, key)?;
+    if is_bad {
+        tracing::error!(chunk = %key, why, "a stored chunk is damaged, and now quarantined");
     }
+    Ok(is_bad)
+}
+
+/// Quarantines a chunk that was found to be bad, unless it is good now. A put may have quarantined and replaced the copy
+/// meanwhile, and the new one can be the only copy of an acknowledged file. Only a quarantined copy is replaced, so it is
+/// enough that one caller at a time reads again and decides.
+fn quarantine_if_still_bad(store: &dyn ChunkStore, key: &ChunkKey) -> Result<bool, StoreError> {
+    static DECIDING: Mutex<()> = Mutex::new(());
+    let _alone = DECIDING.lock().unwrap_or_else(PoisonError::into_inner);
+    if store.get(key)?.is_some_and(|meta| meta.quarantined) {
+        return Ok(true);
+    }
+    let is_bad = matches!(check::verify(store, key)?, Verdict::Bad(_));
+    if is_bad {
+        store.quarantine(key)?;
+    }
+    Ok(is_bad)
 }
 
 /// The pause after `bytes` that keeps the speed at `per_sec`.

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use crate::blocking::BlockingPool;
+use crate::node::faults::Faults;
 use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt as _, ChunkWriter};
 use crate::telemetry;
 use crate::upkeep::quarantine_if_damaged;
@@ -42,12 +43,17 @@ impl Target {
     /// Raises the epoch of the chunk, if the store has a good copy. False: its bytes are needed.
     ///
     /// The copy is read and hashed, because a receipt for a rotten one would make the writer drop its good bytes.
-    pub fn touch_if_held(&self) -> Result<bool, DfsError> {
+    pub fn touch_if_held(&self, faults: &Faults) -> Result<bool, DfsError> {
         match self.store.get(&self.key)? {
             // If the length is another one, the header is wrong.
             Some(meta) if !meta.quarantined && meta.sealed_length == self.sealed_length => {
-                Ok(!quarantine_if_damaged(&*self.store, &self.key)?
-                    && self.store.touch(&self.key, self.epoch)?)
+                if quarantine_if_damaged(&*self.store, &self.key)? {
+                    // This put may fail before it has replaced the copy.
+                    telemetry::fault_found(true);
+                    faults.report(self.key, true);
+                    return Ok(false);
+                }
+                Ok(self.store.touch(&self.key, self.epoch)?)
             }
             _ => Ok(false),
         }

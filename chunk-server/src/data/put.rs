@@ -154,8 +154,9 @@ impl DataPlane {
         bytes: Bytes,
     ) -> Result<(bool, Forwarded), DfsError> {
         let forward = next.map(|next| Forward::of_whole(&self.peers, next, bytes.clone()));
+        let node = self.node.clone();
         let storing = move || {
-            let held = target.touch_if_held()?;
+            let held = target.touch_if_held(&node.faults)?;
             if !held {
                 target.store(bytes)?;
             }
@@ -173,8 +174,8 @@ impl DataPlane {
         stream: Messages,
         admitted: oneshot::Sender<()>,
     ) -> Result<(bool, Forwarded), DfsError> {
-        let touched = target.clone();
-        let held = self.pool.run(move || touched.touch_if_held()).await?;
+        let (touched, node) = (target.clone(), self.node.clone());
+        let held = self.pool.run(move || touched.touch_if_held(&node.faults)).await?;
         let forward = next.map(|next| Forward::start(&self.peers, next));
         if held {
             // The next nodes get the stored copy, so the caller need not send the bytes.

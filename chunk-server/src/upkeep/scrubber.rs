@@ -15,7 +15,7 @@ use crate::node::Node;
 use crate::node::identity::DataDir;
 use crate::node::scrub_state::ScrubStatus;
 use crate::store::check::{self, Scrub};
-use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt, StoreError};
+use crate::store::{ChunkKey, ChunkStore, StoreError};
 use crate::telemetry;
 
 /// What one unit reads.
@@ -136,9 +136,11 @@ impl Work for Scrubber {
 
 /// Quarantines, durably, every bad chunk the walk found.
 fn scrub_once(store: &dyn ChunkStore, after: &ChunkKey) -> Result<Scrub, StoreError> {
-    let done = check::scrub(store, Some(after), UNIT_BYTES)?;
-    for (key, _) in &done.bad {
-        store.quarantine(key)?;
+    let mut done = check::scrub(store, Some(after), UNIT_BYTES)?;
+    for (key, why) in std::mem::take(&mut done.bad) {
+        if super::quarantine_if_still_bad(store, &key)? {
+            done.bad.push((key, why));
+        }
     }
     Ok(done)
 }

@@ -11,11 +11,14 @@ use dfs_proto::v1;
 use futures::future::join_all;
 use metadata_core::query::ChunkView;
 use metadata_core::rows::ChunkKey;
+use tokio::time::Instant;
 
 use crate::{NodeAt, NodeTable, ReplicaManager, View};
 
 /// With the second that `confirm_copies` may take, this stays below the 4 s that a member waits for the leader.
 const VERIFY_LIMIT: Duration = Duration::from_secs(2);
+/// Few chunks in each probe, so that a slow disk verifies some of them in time.
+const CHUNKS_PER_PROBE: usize = 4;
 
 impl ReplicaManager {
     /// Those of the chunks that have `min_ack` copies now, and either a spare or a verified one.
@@ -54,20 +57,29 @@ impl ReplicaManager {
 
     /// Those of the chunks whose bytes on this node hash to their id. The node quarantines and reports the others.
     async fn verified_at(&self, at: &NodeAt, keys: BTreeSet<ChunkKey>) -> Vec<ChunkKey> {
-        let request = v1::ProbeRequest {
-            incarnation: at.incarnation.to_vec().into(),
-            chunks: keys.iter().copied().map(Into::into).collect(),
-            verify: true,
-        };
-        let results = match self.nodes.probe(&at.target(), request, VERIFY_LIMIT).await {
-            Ok(response) => response.results,
-            Err(error) => {
-                tracing::debug!(node = %at.node, code = %error.code, %error, "the node has not verified its copies");
-                Vec::new()
+        let (deadline, mut good) = (Instant::now() + VERIFY_LIMIT, Vec::new());
+        for batch in Vec::from_iter(keys).chunks(CHUNKS_PER_PROBE) {
+            let request = v1::ProbeRequest {
+                incarnation: at.incarnation.to_vec().into(),
+                chunks: batch.iter().copied().map(Into::into).collect(),
+                verify: true,
+            };
+            let left = deadline.saturating_duration_since(Instant::now());
+            match self.nodes.probe(&at.target(), request, left).await {
+                Ok(response) => {
+                    let results = batch.iter().zip(response.results);
+                    good.extend(
+                        results
+                            .filter(|(_, result)| result.state() == v1::ProbeState::Present)
+                            .map(|(key, _)| *key),
+                    );
+                }
+                Err(error) => {
+                    tracing::debug!(node = %at.node, code = %error.code, %error, "the node has not verified its copies");
+                    break;
+                }
             }
-        };
-        let good =
-            keys.into_iter().zip(results).filter(|(_, result)| result.state() == v1::ProbeState::Present);
-        good.map(|(key, _)| key).collect()
+        }
+        good
     }
 }
