@@ -238,8 +238,10 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
     Ok(out)
 }
 
-/// Passwords of users, which no fast hash may cover. `current` is a proof and no argument.
-const NOT_ARGUMENTS: [(&str, &str); 5] = [
+/// Passwords of users, which no fast hash may cover. `current` is a proof and no argument. `check_secrets` changes no result,
+/// and a leader of release 1.0.0-rc.1 does not see it.
+const NOT_ARGUMENTS: [(&str, &str); 6] = [
+    ("AppendPageRequest", "check_secrets"),
     ("SetPasswordRequest", "password"),
     ("SetPasswordRequest", "current"),
     ("CreateApiKeyRequest", "current"),
@@ -264,7 +266,7 @@ fn arguments(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::err
         for field in &message.field {
             let kind = short(field.type_name());
             if NOT_ARGUMENTS.contains(&(*name, field.name())) {
-                writeln!(out, "rest.{}.clear();", field.name())?;
+                writeln!(out, "rest.{} = Default::default();", field.name())?;
             } else if map_entries(message).any(|entry| entry == kind) {
                 write!(maps, "({}, std::mem::take(&mut rest.{})),", field.number(), field.name())?;
             } else if has_map(&messages, kind) {

@@ -170,10 +170,11 @@ fn check_fields(message: &[u8], inner: Option<u64>) -> Result<(), Status> {
     Ok(())
 }
 
-/// The number of the field whose elements have lists of their own: the chunks of a page have receipts. No other request of
-/// a user has such a field.
+/// The number of the field whose elements have lists of their own: the chunks of a page have receipts. A commit may bring its
+/// last page.
 fn field_with_lists<M: 'static>() -> Option<u64> {
-    (TypeId::of::<M>() == TypeId::of::<v1::AppendPageRequest>()).then_some(3)
+    let pages = [(TypeId::of::<v1::AppendPageRequest>(), 3), (TypeId::of::<v1::CommitUploadRequest>(), 10)];
+    pages.into_iter().find(|(request, _)| *request == TypeId::of::<M>()).map(|(_, number)| number)
 }
 
 /// The fields of an encoded message, with those inside of the field `inner`. If it does not decode, those before the place
@@ -255,6 +256,8 @@ mod tests {
         let page = v1::AppendPageRequest { upload_id, chunks: vec![chunk; 3], ..Default::default() };
         // The id of the upload; three chunks, each with an id, a size and five receipts.
         assert_eq!(count(&page), 1 + 3 * (1 + 2 + 5));
+        let commit = v1::CommitUploadRequest { last_page: page.chunks, ..Default::default() };
+        assert_eq!(count(&commit), 3 * (1 + 2 + 5));
         let names = v1::CheckCopiesRequest { buckets: vec![String::new(); 7], ..Default::default() };
         assert_eq!(count(&names), 7);
         assert_eq!(

@@ -37,7 +37,8 @@ impl Client {
         let wish = Wish {
             id: sealed.id,
             bytes: &sealed.bytes,
-            must_send: false,
+            // The leader checks a secret against a replica, which a chunk in a bucket with a code may lack.
+            must_send: session.code.is_some(),
             known: false,
             to_stripe: None,
             plan: None,

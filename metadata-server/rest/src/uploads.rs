@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use axum::Json;
+use chunk_format::customer_key;
 use chunk_format::page::ChunkListHasher;
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_PAGE_CHUNKS, MAX_PLAN_CHUNKS, MAX_VERSION_BYTES, chunk_bytes_at};
@@ -181,10 +182,11 @@ fn placeholder(upload: &[u8], index: u32) -> bytes::Bytes {
 /// exactly the chunks that this call names. The call can be repeated with the same chunks, and then gets the first answer again.
 ///
 /// After a refused commit, the next one may name other chunks. In a file of more than 1,024 chunks, only those of the last
-/// page of 1,024 can change; otherwise the answer is `manifest_mismatch`, and you must begin a new upload.
+/// page of 1,024 can change; otherwise the answer is `manifest_mismatch`, and you must begin a new upload. Below feature level 12,
+/// no chunk can change after a refusal, and the chunks of a commit that follows a successful one are not compared.
 ///
-/// The leader reads the end of each chunk, and refuses a `secret` that does not open it. It cannot tell for chunks that no
-/// chunk server returns within 2 seconds for each page. A wrong secret then makes an unreadable file.
+/// The leader reads the end of each chunk, and refuses a `secret` that does not open it. It cannot tell for chunks of which no
+/// chunk server returns a replica within 2 seconds for each page. A wrong secret then makes an unreadable file.
 #[utoipa::path(post, path = "/commit_upload", tag = "uploads", operation_id = "commit_upload", request_body = CommitUpload,
     params(
         ("if-match" = Option<String>, Header, description = "answer 412 unless the path has one of these versions; `*`: any"),
@@ -198,6 +200,12 @@ pub async fn commit_upload(
 ) -> Result<Tagged<Committed>, Problem> {
     let conditions = Conditions::read(&headers)?;
     let id: UploadId = wanted.upload_id.parse()?;
+    if wanted.user_metadata.as_ref().is_some_and(|names| names.contains_key(customer_key::METADATA_NAME)) {
+        let name = customer_key::METADATA_NAME;
+        return Err(invalid(format!(
+            "user_metadata cannot have {name:?}, which marks a file with a customer's key"
+        )));
+    }
     let mut chunks = wanted.chunks;
     if chunks.len() > MAX_COMMIT_CHUNKS {
         return Err(Problem::new(

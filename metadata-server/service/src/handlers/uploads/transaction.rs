@@ -337,7 +337,8 @@ impl Session {
         let mut target = self.upload_target(id, deferral).await?;
         let deferred = target.deferred.take();
         let UploadTarget { row, view, .. } = &target;
-        if row.multipart {
+        // Once it is completed, only the hash of its parts tells such an upload from others.
+        if row.multipart || !row.parts_hash.is_empty() {
             return Err(DfsError::new(
                 ErrorCode::FailedPrecondition,
                 format!("upload {id} is completed with a list of its parts"),
