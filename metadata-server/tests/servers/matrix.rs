@@ -114,7 +114,14 @@ async fn everything(admin: &mut Client, bucket: &str) -> String {
     let list = v1::ListRequest { bucket: bucket.into(), include_deleted: true, ..Default::default() };
     let list = admin.list(list).await.unwrap().into_inner();
     seen.extend(list.entries.into_iter().map(|entry| match entry.kind {
-        Some(v1::list_entry::Kind::File(file)) => format!("{:?}", v1::FileInfo { position: 0, ..file }),
+        Some(v1::list_entry::Kind::File(file)) => {
+            // `Debug` leaves these out.
+            let hidden = (
+                file.content_hash.clone(),
+                std::collections::BTreeMap::from_iter(file.user_metadata.clone()),
+            );
+            format!("{:?} {hidden:?}", v1::FileInfo { position: 0, ..file })
+        }
         other => format!("{other:?}"),
     }));
     let users = admin.list_principals(v1::ListPrincipalsRequest::default()).await.unwrap().into_inner();
