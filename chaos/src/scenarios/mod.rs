@@ -14,6 +14,7 @@ mod alerts;
 mod audit;
 mod backup_faults;
 mod begun_reads;
+mod by_hand;
 mod catch_up;
 mod check_config;
 mod clocks;
@@ -71,6 +72,8 @@ mod metadata_rot;
 mod metrics;
 mod mirror;
 mod mount;
+mod named_commits;
+mod named_refusals;
 mod nodes;
 mod object_store;
 mod older_disks;
@@ -81,6 +84,7 @@ mod paused;
 mod plain_gateway;
 mod power;
 mod printed;
+mod processors;
 mod prove;
 mod prove_evm;
 mod quotas;
@@ -106,6 +110,7 @@ mod share_links;
 mod shared_buckets;
 mod slow_clients;
 mod slow_follower;
+mod small_disk;
 mod snapshots;
 mod soak;
 mod sso;
@@ -297,6 +302,7 @@ pub const SCENARIOS: &[Scenario] = &[
     nodes::REMOVE_DEAD_NODE,
     metadata_disk::METADATA_DISK_FULL,
     metrics::WALK,
+    metrics::LINT,
     paused::PAUSED_LEADER,
     workers::PAUSED_WORKERS,
     plain_gateway::PLAIN_GATEWAY,
@@ -343,6 +349,7 @@ pub const SCENARIOS: &[Scenario] = &[
     rolling::ROLLING_RESTART,
     rot::FLIPPED_BYTES,
     rot::FLIPPED_AND_VERIFIED,
+    rot::PUT_ONTO_ROT,
     object_store::BEHAVIOUR,
     older_disks::OLDER_DISKS,
     lying_node::LYING_NODE,
@@ -375,6 +382,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve_access::SERVE_KEYS,
     serve_access::SERVE_PROXIES,
     serve_access::SERVE_WEBSITES,
+    serve_access::SERVE_ADDRESSES,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,
     shared_buckets::EDIT_LEVEL,
@@ -388,6 +396,12 @@ pub const SCENARIOS: &[Scenario] = &[
     containers::SYSTEMD_WALK,
     traced::ONE_TRACE,
     unmounted::UNMOUNTED_DISKS,
+    named_commits::NAMED_COMMITS,
+    named_refusals::NAMED_REFUSALS,
+    small_disk::SMALL_METADATA_DISK,
+    by_hand::UPLOAD,
+    by_hand::SDK_HEALTH,
+    processors::OLDEST_PROCESSOR,
     upgrade::UPGRADE,
     upgrade::UPGRADE_RAISED_EARLY,
     wire::BIT_FLIPS_ON_THE_WIRE,

@@ -1,6 +1,7 @@
 //! Bytes in a segment that change by themselves.
 
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -8,8 +9,9 @@ use chunk_format::record::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, groups_off
 use serde_json::Value;
 
 use super::{Context, Scenario};
-use crate::cluster::{Cluster, ClusterOptions};
+use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
+use crate::curl::signed_s3;
 use crate::disks::{self, DataRecord, flip, good_copies};
 use crate::scenario::Tier;
 use crate::shapes::Shapes;
@@ -28,6 +30,14 @@ pub const FLIPPED_AND_VERIFIED: Scenario = Scenario {
     name: "flipped-and-verified",
     about: "A byte is flipped between two passes of the scrub. `fsck --verify` names the copy, and it is replaced.",
     run: flipped_and_verified,
+    tier: Tier::Mandatory,
+    ..Scenario::DEFAULT
+};
+
+pub const PUT_ONTO_ROT: Scenario = Scenario {
+    name: "put-onto-rot",
+    about: "The only copy of a chunk rots. A put of the same bytes is readable, and heals the older file too.",
+    run: put_onto_rot,
     tier: Tier::Mandatory,
     ..Scenario::DEFAULT
 };
@@ -85,6 +95,47 @@ fn flipped_bytes(context: &Context) -> Result<()> {
             Ok(())
         })
         .with_context(|| cluster.log_tails(15))?;
+    }
+    Ok(())
+}
+
+fn put_onto_rot(context: &Context) -> Result<()> {
+    // The first pass of the scrub is over at once, and the next begins after an hour.
+    let options = ClusterOptions::default().metadata(1).chunk_servers(1).gateways(1);
+    let cluster = Cluster::start(&options.set("DFS_SCRUB_BYTES_PER_SEC", 1 << 30))?;
+    cluster.dfsctl(["bucket", "create", "rot", "--copies", "1"])?;
+    let (source, back) = (cluster.scratch().join("source"), cluster.scratch().join("back"));
+    let (node, s3) = (cluster.process("n1")?, cluster.s3_variables()?);
+    // A short chunk is sent without asking whether the cluster has it, so there the chunk server decides.
+    for (length, by_s3) in [(LENGTH, false), (LENGTH, true), (20_000, false), (20_000, true), (600_000, true)]
+    {
+        let label = format!("{length}-{by_s3}");
+        content::write_file(&source, context.seed, &label, length)?;
+        let put = |name: &str| match by_s3 {
+            true => {
+                let mut curl = Command::new("curl");
+                curl.args(signed_s3(&s3, &format!("/rot/{label}-{name}"))).arg("-T").arg(&source);
+                checked("curl", curl.output()?)
+            }
+            false => {
+                cluster.dfsctl([Path::new("put"), &source, Path::new(&format!("dfs://rot/{label}-{name}"))])
+            }
+        };
+        let before = disks::data_records(&node.data_dir)?.len();
+        put("old")?;
+        let records = disks::data_records(&node.data_dir)?;
+        put("equal")?;
+        ensure!(disks::data_records(&node.data_dir)?.len() == records.len(), "{label}: not deduplicated");
+        ensure!(records.len() > before, "{label}: no chunk was stored");
+        for record in &records[before..] {
+            flip(&record.file, record.sealed_offset + content::number(context.seed, &label, 20_000))?;
+        }
+        put("new")?;
+        for name in ["new", "old"] {
+            cluster.dfsctl([Path::new("get"), Path::new(&format!("dfs://rot/{label}-{name}")), &back])?;
+            content::check_file(&back, context.seed, &label, length)?;
+            std::fs::remove_file(&back)?;
+        }
     }
     Ok(())
 }
