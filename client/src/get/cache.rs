@@ -1,7 +1,7 @@
 //! Opened chunks that the reads of many callers share, as in a gateway where everybody wants the same file.
 //!
 //! It gives nobody a right. Each read asks the metadata service first, and gets the ids and secrets of the chunks that the file
-//! has now. A chunk is found here only with both.
+//! has now. A chunk is found here only with its id and the secret that opens it, which may depend on a customer's key.
 //!
 //! A reader of a whole chunk shares its bytes, and counts them in its own memory. A reader of a part would keep more than it counts.
 //! So parts are shared for only a quarter of the cache, which slow readers may pin, and are copied beyond that. If many want a
@@ -118,7 +118,7 @@ impl ChunkCache {
 
     /// The bytes of a part, from here or from a node.
     pub(super) async fn fetch(&self, reading: &Arc<Reading>, part: Part) -> Result<Bytes> {
-        let key = key(reading, &part.chunk);
+        let key = key(reading, &part.chunk)?;
         let (mut coming, is_ours) = match self.look(key, reading, &part) {
             Found::Here(chunk) => return Ok(self.share(&chunk, part.offset, part.length)),
             Found::Nothing => return fetch(reading, part).await,
@@ -277,9 +277,9 @@ impl Asked {
     }
 }
 
-fn key(reading: &Reading, chunk: &v1::ReadChunk) -> Key {
-    let mut hasher = blake3::Hasher::new();
-    for part in [&reading.realm, &chunk.chunk_id, &chunk.secret] {
+fn key(reading: &Reading, chunk: &v1::ReadChunk) -> Result<Key> {
+    let (mut hasher, secret) = (blake3::Hasher::new(), reading.secret_of(chunk)?);
+    for part in [&reading.realm[..], &chunk.chunk_id[..], &secret.expose()[..]] {
         hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
     }
     // The same sealed bytes can be one file's content and another's compressed blocks, and each writer states its own index.
@@ -289,7 +289,7 @@ fn key(reading: &Reading, chunk: &v1::ReadChunk) -> Key {
             hasher.update(&end.to_le_bytes());
         }
     }
-    *hasher.update(&chunk.size.to_le_bytes()).finalize().as_bytes()
+    Ok(*hasher.update(&chunk.size.to_le_bytes()).finalize().as_bytes())
 }
 
 #[cfg(test)]

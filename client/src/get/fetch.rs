@@ -50,6 +50,15 @@ pub(crate) struct Reading {
     pub customer_key: Option<crate::CustomerKey>,
 }
 
+impl Reading {
+    /// The secret that opens the chunk. Under a customer's key it is not the one in the file's pages.
+    pub(super) fn secret_of(&self, chunk: &v1::ReadChunk) -> Result<Secret<32>> {
+        let stored = Secret::from_slice(&chunk.secret)
+            .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a chunk's secret has a wrong length"))?;
+        Ok(self.customer_key.as_ref().map(|key| key.chunk_secret(&stored)).unwrap_or(stored))
+    }
+}
+
 /// The part of a chunk that is wanted, with what is needed to check and open it.
 pub(super) struct Wanted {
     pub key: ChunkKey,
@@ -107,9 +116,7 @@ pub(super) async fn fetch_stored(
 ) -> Result<Bytes> {
     let (size, offset, length) = (chunk.stored_size(), range.start, range.end - range.start);
     let key = ChunkKey::from_slices(&reading.realm, &chunk.chunk_id)?;
-    let secret = Secret::from_slice(&chunk.secret)
-        .ok_or_else(|| DfsError::new(ErrorCode::Internal, "a chunk's secret has a wrong length"))?;
-    let secret = reading.customer_key.as_ref().map(|key| key.chunk_secret(&secret)).unwrap_or(secret);
+    let secret = reading.secret_of(&chunk)?;
     let range = match (offset, length == size) {
         (0, true) => None,
         _ => Some(RangePlan::new(size, offset, length)?),

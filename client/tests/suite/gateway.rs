@@ -3,8 +3,9 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use dfs_client::{ChunkCache, Client, Config, ErrorCode, Memory, PutOptions, ReadRange, Writer};
+use dfs_client::{ChunkCache, Client, Config, CustomerKey, ErrorCode, Memory, PutOptions, ReadRange, Writer};
 use dfs_types::error::Need;
+use dfs_types::{OsEntropy, Secret};
 use fake_cluster::{CLUSTER, Cluster};
 use futures::{FutureExt as _, TryStreamExt};
 use transport::Role;
@@ -196,7 +197,7 @@ async fn a_mebibyte_is_a_short_read_only_while_most_memory_is_free() {
     }
 }
 
-/// Look-ups that a cache could answer. Only one test has a cache.
+/// Look-ups that a cache could answer. Only one test counts them.
 static HITS: AtomicUsize = AtomicUsize::new(0);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -230,4 +231,37 @@ async fn many_readers_of_a_file_cause_one_fetch() {
     // A file that nobody may read any more is not read from here.
     cluster.client.delete("/bucket/hot", Default::default(), false).await.unwrap();
     assert_eq!(client.read("/bucket/hot").await.unwrap_err().code, ErrorCode::NotFound);
+}
+
+/// The cache's key lacked the customer's key. So a file that named the same chunk, and claimed another key or none, got the
+/// plaintext that the owner had just read.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cached_chunk_needs_its_customers_key() {
+    let (cluster, memory, content) = (Cluster::start(3).await, Memory::new(8 << 20), data(MIB, 9));
+    let [own, other] = [1, 2].map(|byte| CustomerKey::new(Secret::new([byte; 32]), &OsEntropy));
+    let files = [("/bucket/own", Some(&own)), ("/bucket/no-key", None), ("/bucket/other-key", Some(&other))];
+    for (path, key) in files {
+        let mut writer = cluster.client.write(path, 0, None).await.unwrap();
+        if let Some(key) = key {
+            writer.encrypt_with(key.clone()).unwrap();
+        }
+        push(&mut writer, &memory, &content).await.unwrap();
+        writer.commit(None, &PutOptions::default()).await.unwrap();
+        let stored = &mut cluster.world.lock().metadata.files;
+        let chunks = stored["/bucket/own"].chunks.clone();
+        stored.get_mut(path).unwrap().chunks = chunks;
+    }
+    let reader = cluster.client.with_shared_memory(&memory).with_cache(&ChunkCache::new(8 << 20, |_| ()));
+    let read = async |(path, key): (&str, Option<&CustomerKey>), length: usize| {
+        let stream = reader.open_read_with_key(path, ReadRange::new(0, length as u64), key).await?;
+        stream.try_collect::<Vec<_>>().await.map(|parts| parts.concat())
+    };
+    assert!(read(files[0], MIB).await.unwrap() == content);
+    for (file, length) in [(files[1], MIB), (files[1], 10), (files[2], MIB), (files[2], 10)] {
+        assert!(read(file, length).await.is_err(), "{} gave {length} bytes", file.0);
+    }
+    let gets = || cluster.world.lock().nodes.values().map(|node| node.gets).sum::<usize>();
+    let before = gets();
+    assert!(read(files[0], MIB).await.unwrap() == content);
+    assert_eq!(gets(), before, "the key's holder still reads from the cache");
 }
