@@ -73,7 +73,7 @@ pub async fn framing(world: &World<'_>) -> Result<()> {
     Ok(())
 }
 
-/// No server speaks plaintext or TLS 1.2, and each still answers afterwards.
+/// No server serves plaintext or TLS 1.2, and each still answers afterwards.
 pub async fn handshakes(world: &World<'_>) -> Result<()> {
     let health = "GET /health HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     let hello = old_hello();
@@ -93,7 +93,10 @@ pub async fn handshakes(world: &World<'_>) -> Result<()> {
                 // The server may have closed the connection already.
                 let _ = stream.shutdown().await;
                 let answer = until_closed(stream).await.context(*what)?;
-                let is_refused = answer.first().map_or(!*is_whole, |first| *first == ALERT);
+                let is_refused = match *what {
+                    "plaintext" => answer.starts_with(b"HTTP/1.1 400 "),
+                    _ => answer.first().map_or(!*is_whole, |first| *first == ALERT),
+                };
                 ensure!(is_refused, "{}, {what}: {answer:?}", process.id);
                 world.was_counted(&process.id, Counted::Connection).await.context(*what)?;
             }

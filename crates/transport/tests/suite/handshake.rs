@@ -117,7 +117,7 @@ async fn plaintext_silence_and_old_tls_leave_the_server_alive() {
     plain.write_all(b"GET /health HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
     let _ = wait(plain.read_to_end(&mut answer)).await;
-    assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
+    assert!(answer.starts_with(b"HTTP/1.1 400 ") && answer.ends_with(b"instead of http://\n"), "{answer:?}");
 
     // A caller that sends nothing is disconnected at the handshake deadline.
     let mut silent = TcpStream::connect(serving.address).await.unwrap();
