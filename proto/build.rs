@@ -61,7 +61,16 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     std::fs::write(out.join("arguments.rs"), arguments(&descriptors)?)?;
     let redacted = redaction::debug_impls(&descriptors, include_str!("printable-fields.txt"));
     std::fs::write(out.join("redacted.rs"), redacted.values().cloned().collect::<String>())?;
-    tonic_prost_build::configure()
+    // `skip_debug` also takes `Debug` from the enums inside of a message.
+    let mut builder = tonic_prost_build::configure();
+    let messages = descriptors.file.iter().flat_map(|file| &file.message_type);
+    for message in messages.filter(|message| redacted.contains_key(message.name())) {
+        for nested in &message.enum_type {
+            let path = format!(".dfs.v1.{}.{}", message.name(), nested.name());
+            builder = builder.enum_attribute(path, "#[derive(Debug)]");
+        }
+    }
+    builder
         .bytes(".")
         // Every `AdmitRequest` has room for a heartbeat.
         .boxed(".dfs.v1.GatewayHeartbeat.traffic")
