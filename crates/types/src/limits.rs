@@ -150,8 +150,8 @@ pub const MAX_WAITING_COMMANDS: usize = 8192;
 pub const MAX_WAITING_BYTES: u64 = 32 * MIB;
 /// For so many log entries the results of requests are kept, so that a repeated request does not run again.
 pub const REQUEST_WINDOW: u64 = 1 << 20;
-/// Default for the space on a metadata server's disk that new data may not use. Of a small disk it is this
-/// percentage.
+/// Default for the space on a metadata server's disk that new data may not use. Of a smaller disk it is this
+/// percentage, but at least 512 MiB or an eighth of the disk.
 pub const DEFAULT_RESERVE_BYTES: u64 = GIB;
 pub const DEFAULT_RESERVE_PERCENT: u64 = 2;
 /// Default size of a metadata server's ballast file. Of a small disk it is at most one part in so many.

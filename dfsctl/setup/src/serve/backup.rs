@@ -3,6 +3,7 @@
 //! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
 
 use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -15,7 +16,8 @@ use tokio::time::{Instant, timeout};
 use super::disk::Disk;
 use super::files::make_folder;
 use super::instance::Instance;
-use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
+use super::processes::MEMBER_RESERVE_BYTES;
+use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir, member_dir};
 
 const DAILY: Duration = Duration::from_secs(86_400);
 /// Docker kills a container ten seconds after SIGTERM.
@@ -98,12 +100,50 @@ impl Instance {
         let mut command = Command::from(command);
         let has_failed = Arc::new(AtomicBool::new(false));
         let failure = has_failed.clone();
+        let member = self.manifest.disks[&number].active_member().map(|_| member_dir(&disk.path));
+        let crowded = member.filter(|member| !has_space_for_backup(member)).map(|_| disk.path.clone());
         let task = tokio::spawn(async move {
-            if !command.kill_on_drop(true).status().await.is_ok_and(|status| status.success()) {
+            if let Some(path) = crowded {
+                failure.store(true, Ordering::Relaxed);
+                output.warning(format!(
+                    "the metadata is not backed up to {}, because its metadata server needs the space that is left: \
+                     free some space there",
+                    path.display()
+                ));
+            } else if !command.kill_on_drop(true).status().await.is_ok_and(|status| status.success()) {
                 failure.store(true, Ordering::Relaxed);
                 output.warning("the backup of the metadata has failed");
             }
         });
         self.backup = Some(BackupRun { began: Instant::now(), target: number, has_failed, task });
+    }
+}
+
+/// Whether a copy of this member's state fits on its own disk, and leaves its reserve. A member that runs out of space in a
+/// flush ends. If the disk cannot be asked, the backup itself reports what is wrong.
+fn has_space_for_backup(member: &Path) -> bool {
+    let Ok(space) = rustix::fs::statvfs(member) else { return true };
+    // The state is one database, in a folder of its own.
+    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
+    let files = entries(member.join("state")).flat_map(|database| entries(database.path()));
+    let state: u64 = files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
+    let reserve = MEMBER_RESERVE_BYTES.min(space.f_blocks * space.f_frsize / 8);
+    space.f_bavail * space.f_frsize >= state + reserve
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_leaves_a_member_its_reserve() {
+        let member = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(member.path().join("state/db-1")).unwrap();
+        let table = std::fs::File::create(member.path().join("state/db-1/000001.sst")).unwrap();
+        assert!(has_space_for_backup(member.path()));
+        // The file is sparse.
+        let space = rustix::fs::statvfs(member.path()).unwrap();
+        table.set_len(space.f_blocks * space.f_frsize).unwrap();
+        assert!(!has_space_for_backup(member.path()));
     }
 }

@@ -19,8 +19,9 @@ use crate::dev::restart::{Invocation, Supervised};
 use crate::dev::spawn::find_program;
 use crate::machine::disk_layout::member_dir;
 
-/// Chunks leave little more than a member's usual reserve of 2 % or 1 GiB, below which one full disk would stop all puts.
-const MEMBER_RESERVE_BYTES: u64 = 256 << 20;
+/// Chunks leave little more than a member's usual reserve of up to 1 GiB, below which one full disk would stop all puts. This
+/// is the least that holds its flushes and compactions.
+pub(super) const MEMBER_RESERVE_BYTES: u64 = 512 << 20;
 const DEFAULTS: [(&str, &str); 3] =
     [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain"), (server_kit::supervisor::VARIABLE, "serve")];
 /// What is meant for `serve`, what would found a cluster, and what servers cannot share.
