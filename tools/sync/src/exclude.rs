@@ -138,14 +138,14 @@ impl Excludes {
     }
 }
 
-/// The lines of a file, without byte order marks. As in git, a line ends with LF or CR LF, and further CRs are content:
+/// The lines of a file, without byte order marks. As in git, a CR behind `Icon` or behind wildcards alone is content:
 /// `Icon` CR CR LF names the folder icons of macOS, and not a folder `Icon`.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.split('\n').flat_map(split_at_cr).map(|line| line.trim_start_matches(BOM))
 }
 
-/// Unlike git, it also takes a CR for a line end if that separates two patterns, as in the files of classic Mac OS.
-/// Otherwise such a file would exclude nothing.
+/// Unlike git, it takes any other CR for a line end, as in the files of classic Mac OS and those that were converted to
+/// CR LF twice. Otherwise such a file would exclude nothing.
 fn split_at_cr(line: &str) -> Vec<&str> {
     let (mut parts, mut rest) = (Vec::new(), line);
     while let Some(mut end) = cr_outside_classes(rest) {
@@ -161,7 +161,9 @@ fn split_at_cr(line: &str) -> Vec<&str> {
     // Wildcards alone continue a pattern, as in `Icon` CR `*`. As a line of their own they would exclude everything.
     let is_pattern = |part: &&str| part.contains(|c: char| !c.is_whitespace() && !"*?/".contains(c));
     let has_comment = parts[0].trim_start_matches(BOM).starts_with('#');
-    match has_comment || parts[1..].iter().any(is_pattern) {
+    let names_icons = parts[0].trim_end_matches('\r').ends_with("Icon")
+        || !is_pattern(&parts[0].trim_start_matches([BOM, '!']));
+    match has_comment || !names_icons || parts[1..].iter().any(is_pattern) {
         true => parts,
         false => vec![line.strip_suffix('\r').unwrap_or(line)],
     }
@@ -338,6 +340,7 @@ mod tests {
         for (text, wanted) in [
             ("a\nIcon\r\r\nb", &["a", "Icon\r", "b"][..]),
             ("Icon\r\r", &["Icon\r"]),
+            ("secret\r\r\n*.key\r \nlast\r*", &["secret", "", "*.key", " ", "last", "*"]),
             ("a\r\nIcon\r\r\r\n", &["a", "Icon\r\r", ""]),
             ("Icon\r*\nIcon\r/\nIcon\r \n*\r\r", &["Icon\r*", "Icon\r/", "Icon\r ", "*\r"]),
             ("Icon[\r]\nIcon[ \r]x", &["Icon[\r]", "Icon[ \r]x"]),
