@@ -55,7 +55,7 @@ impl HttpClient {
                 return Err(format!("{} has no CA certificate", file.display()));
             }
         } else if url.scheme_str() == Some("https") {
-            roots = TrustRoots::of_system()?;
+            roots = TrustRoots::of_system();
             if roots.is_empty() {
                 return Err("this system has no CA certificates: name a file with them".to_owned());
             }

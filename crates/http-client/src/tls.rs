@@ -10,32 +10,24 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-/// The CAs from which a server's certificate may come.
+/// The CAs from which a server's certificate may come. Certificates that rustls cannot use are skipped, because a system's
+/// bundle has some.
 pub struct TrustRoots(RootCertStore);
 
 impl TrustRoots {
-    /// A block that is damaged, or that rustls cannot use, is an error.
+    /// A damaged block is an error.
     pub fn from_pem(pem: &[u8]) -> Result<Self, String> {
-        let mut roots = RootCertStore::empty();
-        for (number, certificate) in (1..).zip(certificates(pem)?) {
-            let added = roots.add(certificate);
-            added.map_err(|error| {
-                format!("certificate {number} cannot be used ({error}): replace or remove it")
-            })?;
-        }
-        Ok(Self(roots))
+        certificates(pem).map(Self::of)
     }
 
-    /// It reads files. Certificates that rustls cannot use are skipped, because a system's bundle has some.
-    pub fn of_system() -> Result<Self, String> {
+    /// It reads files. Other programs share them, so a block that we cannot read does not spoil the others.
+    pub fn of_system() -> Self {
         let mut all = rustls_native_certs::load_native_certs().certs;
-        // The library reads this file too, but skips what it does not recognize.
-        if let Ok(path) = std::env::var("SSL_CERT_FILE")
-            && let Ok(pem) = std::fs::read(&path)
-        {
-            all.extend(certificates(&pem).map_err(|error| format!("SSL_CERT_FILE: {path}: {error}"))?);
+        // The library reads this file too, but loses certificates that were joined without a newline.
+        if let Some(pem) = std::env::var_os("SSL_CERT_FILE").and_then(|path| std::fs::read(path).ok()) {
+            all.extend(certificates(&pem).unwrap_or_default());
         }
-        Ok(Self::of(all))
+        Self::of(all)
     }
 
     pub(crate) fn of(certificates: Vec<CertificateDer<'static>>) -> Self {

@@ -47,10 +47,10 @@ impl Tls {
             ));
         };
         let mut roots = RootCertStore::empty();
-        for (number, certificate) in (1..).zip(certificates(CERTIFICATE, &path)?) {
-            roots.add(certificate).map_err(|error| {
-                format!("{CERTIFICATE}: certificate {number} in {} cannot be used ({error}): replace or remove it", path.display())
-            })?;
+        // A system's bundle may hold one that rustls has no use for.
+        let (added, _) = roots.add_parsable_certificates(certificates(CERTIFICATE, &path)?);
+        if added == 0 {
+            return Err(format!("{CERTIFICATE}: {} holds no authority", path.display()));
         }
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)

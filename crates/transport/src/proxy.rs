@@ -48,7 +48,7 @@ impl Dialer {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(|error| credentials("TLS", error))?
-            .with_root_certificates(authorities().await?)
+            .with_root_certificates(authorities().await)
             .with_no_client_auth();
         config.alpn_protocols = vec![HTTP1.to_vec()];
         let attempt = async {
@@ -73,17 +73,24 @@ fn is_about_tls(error: &io::Error) -> bool {
 }
 
 /// The authorities that this machine trusts. If it has no file with them, there are none, and no proxy is trusted.
-async fn authorities() -> Result<RootCertStore, TransportError> {
+async fn authorities() -> RootCertStore {
     let mut store = RootCertStore::empty();
     let named = std::env::var("SSL_CERT_FILE").ok();
     for path in named.as_deref().into_iter().chain(AUTHORITIES.iter().copied()) {
         let Ok(pem) = tokio::fs::read(path).await else { continue };
-        let pem = dfs_types::pem::certificates(&pem).map_err(|error| credentials(path, error))?;
-        let certificates = rustls::pki_types::CertificateDer::pem_slice_iter(pem.as_bytes());
+        // Other programs share this file, so a block that we cannot read does not spoil the others.
+        let pem = match dfs_types::pem::certificates(&pem) {
+            Ok(strict) => strict.into_bytes(),
+            Err(error) => {
+                tracing::warn!(path, error, "some certificates of this file are not trusted");
+                dfs_types::input::plain_text(&pem).into_owned()
+            }
+        };
+        let certificates = rustls::pki_types::CertificateDer::pem_slice_iter(&pem);
         store.add_parsable_certificates(certificates.filter_map(Result::ok));
         if !store.is_empty() {
             break;
         }
     }
-    Ok(store)
+    store
 }

@@ -125,6 +125,13 @@ fn blocks(text: &str) -> Result<Vec<Block<'_>>, String> {
         check_between_blocks(between, line)?;
         line += between.matches('\n').count();
         let Some(begun) = from_begin.strip_prefix(BEGIN) else { return Ok(found) };
+        // Such text may be meant to switch the block off, and TLS libraries take it so.
+        let before = between.rsplit(['\n', '\r']).next().unwrap_or_default().trim_end();
+        if !before.is_empty() && !before.ends_with(['"', '\'', '=', '\u{1a}', '\u{fffd}']) {
+            return Err(format!(
+                "line {line} has text before -----BEGIN: remove the text, or the whole PEM block"
+            ));
+        }
         let unended = || {
             format!("the PEM block at line {line} has no matching END line: copy it again from its source")
         };
@@ -219,6 +226,7 @@ mod tests {
             (good.replace("-----END CERTIFICATE-----\n", ""), "line 6 has no matching END"),
             (good.replace("END CERTIFICATE", "END PRIVATE KEY"), "line 6 has no matching END"),
             (good.replace("-----BEGIN", "#-----BEGIN"), "line 10 belongs"),
+            (format!(";{good}"), "line 6 has text before"),
             (good.replace("-----", "\u{2014}\u{2013}"), "line 6 belongs"),
             (good.replace(&format!("\n{}", "B".repeat(LINE_CHARS)), ""), "line 6 is damaged"),
             (good.replace("AAAAAA", "AAéAA"), "line 6 is damaged"),

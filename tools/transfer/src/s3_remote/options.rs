@@ -108,7 +108,7 @@ pub(super) fn parse_endpoint(text: &str) -> Result<Endpoint, CliError> {
 
 /// TLS 1.2 and 1.3, trusting the CAs in this file or else those of the machine. It reads files.
 pub fn tls_config(ca: Option<&Path>) -> Result<ClientConfig, CliError> {
-    let Some(file) = ca else { return Ok(TrustRoots::of_system().map_err(CliError::usage)?.into_config()) };
+    let Some(file) = ca else { return Ok(TrustRoots::of_system().into_config()) };
     let roots = TrustRoots::from_pem(text_file::read(file)?.as_bytes())
         .map_err(|error| CliError::usage(format!("{}: {error}", file.display())))?;
     if roots.is_empty() {
