@@ -3,7 +3,7 @@
 //! dies in the middle, another one gets the file after a while.
 //!
 //! One file after the other is enough, and its content never takes more memory than [`PUBLISHING_BYTES`]. Its digests come on top,
-//! so files of more than [`MAX_FILE_TO_PUBLISH_BYTES`] are left to `dfsctl publish`.
+//! so files of more than [`MAX_FILE_TO_PUBLISH_BYTES`] are left to `dfsctl ipfs publish`.
 
 use std::time::Duration;
 
@@ -42,7 +42,11 @@ async fn publish_next(client: &Client) -> Result<bool, DfsError> {
     };
     if size > MAX_FILE_TO_PUBLISH_BYTES {
         // No gateway gets it again for hours.
-        tracing::warn!(version, size, "a file is too large for a gateway: publish it with `dfsctl publish`");
+        tracing::warn!(
+            version,
+            size,
+            "a file is too large for a gateway: publish it with `dfsctl ipfs publish`"
+        );
         return Ok(true);
     }
     let unknown =

@@ -98,7 +98,7 @@ pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathF
             "the console publishes at most {MAX_CONSOLE_PUBLISH_FILES} files and {} GiB at once",
             MAX_CONSOLE_PUBLISH_BYTES / GIB
         );
-        let remedy = ": use `dfsctl publish`";
+        let remedy = ": use `dfsctl ipfs publish`";
         let error = DfsError::new(ErrorCode::LimitExceeded, message).with_reason("too_large_for_console");
         return Err(error.with_remedy(remedy, [Step::new("use_dfsctl", &[])]));
     }
