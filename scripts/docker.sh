@@ -254,6 +254,13 @@ For S3 tools:
   eval "\$(dfsctl s3key create tools --env --endpoint https://localhost:${DFS_S3_PORT:-9000})"; export AWS_CA_BUNDLE=ca.pem
   aws --endpoint-url "\$AWS_ENDPOINT_URL" s3 ls s3://demo/
 
+For curl:
+
+  keys=\$(mktemp -d)
+  for name in ca.pem admin.key; do ${compose[*]} run --rm -T --entrypoint cat dfsctl /etc/dfs/\$name > \$keys/\$name; done
+  export DFS_REST_URL=https://localhost:${DFS_PORT:-8080} DFS_FILES_URL=https://localhost:${DFS_WEB_PORT:-9001}
+  export DFS_CA_FILE=\$keys/ca.pem DFS_API_KEY_FILE=\$keys/admin.key
+
   make docker-down
 LINES
     ;;
