@@ -13,7 +13,7 @@ use super::api::{Leadership, SNAPSHOT_LOG_BYTES};
 use super::handle::millis_since_quorum;
 use super::members::membership::Membership;
 use super::network::peers::Peers;
-use super::space::{NEAR_BYTES, Space, log_allowance};
+use super::space::{Database, NEAR_BYTES, Space, log_allowance};
 use super::storage::log_store::LogStore;
 use super::storage::state_store::{Progress, StateStore};
 use super::types::Raft;
@@ -61,7 +61,7 @@ pub(super) async fn tidy(raft: Raft, log: LogStore, state: Arc<StateStore>, peer
     let mut at_last = log.appended_bytes();
     let mut members = None;
     while progress.changed().await.is_ok() {
-        let allowance = space.room().map_or(u64::MAX, |room| log_allowance(&room));
+        let allowance = space.room_of(Database::Log).map_or(u64::MAX, |room| log_allowance(&room));
         if log.appended_bytes() - at_last > SNAPSHOT_LOG_BYTES.min(allowance) {
             at_last = log.appended_bytes();
             if raft.trigger().snapshot().await.is_err() {

@@ -19,26 +19,29 @@ struct Reclaimer {
     log: LogStore,
     state: Arc<StateStore>,
     space: Arc<Space>,
+    damage: Damage,
 }
 
 pub(super) async fn run(log: LogStore, state: Arc<StateStore>, space: Arc<Space>, damage: Damage) {
-    let reclaimer = Reclaimer { log, state, space };
+    let mut found = damage.watch();
+    let reclaimer = Reclaimer { log, state, space, damage };
     loop {
-        // A compaction that meets damage would end all writes.
-        if !damage.is_found()
-            && let Err(error) = reclaimer.pass().await
-        {
+        if let Err(error) = reclaimer.pass().await {
             tracing::warn!(%error, "cannot free the space of deleted metadata");
         }
         let spare = reclaimer.space.room().as_ref().map(spare);
-        until_next_look(&reclaimer.log, &reclaimer.state, spare).await;
+        tokio::select! {
+            () = until_next_look(&reclaimer.log, &reclaimer.state, spare) => {}
+            // The next look ends a relocation that is under way.
+            Ok(()) = found.changed() => {}
+        }
     }
 }
 
 impl Reclaimer {
     /// Each step is a task of its own, so that a member that stops waits for one step at most.
     async fn pass(&self) -> io::Result<()> {
-        if !self.blocking(Self::look).await? {
+        if !self.blocking(Self::look).await? || self.damage.is_found() {
             return Ok(());
         }
         for keys in [KeySpace::Inline, KeySpace::State] {
@@ -66,7 +69,7 @@ impl Reclaimer {
 
     /// The last of the space is for votes and for entries that are under way.
     fn headroom(&self) -> Headroom {
-        match self.space.room() {
+        match self.space.room_of(Database::State) {
             Some(room) if has_no_room(&room) => Headroom { free: room.free / 2, ample: 0 },
             Some(room) => Headroom::of(&room),
             None => Headroom::UNLIMITED,

@@ -59,7 +59,9 @@ pub struct StoreOptions {
     pub(crate) stalls: WriteStalls,
     /// How many files each database may keep open.
     open_files: i32,
+    /// Of the state. The log may be on another disk.
     sizing: Sizing,
+    log_sizing: Sizing,
     /// Holds from the opening of a state until its first look at its garbage.
     pub(super) relocation: Relocation,
     /// The options of all databases are copies of this, and share its counters.
@@ -83,6 +85,7 @@ impl StoreOptions {
         let mut base = Options::default();
         base.enable_statistics();
         base.set_statistics_level(StatsLevel::ExceptHistogramOrTimers);
+        let sizing = Sizing::new(parallel::cores(), block_cache_bytes);
         Self {
             compression,
             // Each new table puts its whole filter and index into the cache. In the LRU cache these could keep half of
@@ -91,18 +94,20 @@ impl StoreOptions {
             damage: Damage::default(),
             stalls: WriteStalls::default(),
             open_files: most_open_files(server_kit::open_files()),
-            sizing: Sizing::new(parallel::cores(), block_cache_bytes),
+            sizing,
+            log_sizing: sizing,
             relocation: Relocation::USUAL,
             base,
             trial: Trial::default(),
         }
     }
 
-    /// The same for databases on this disk.
-    pub(crate) fn on_disk(self, room: &DiskRoom) -> Self {
-        let is_ample = Headroom::of(room).is_ample_for(room.total.saturating_sub(room.free));
+    /// The same for a log and a state on these disks.
+    pub(crate) fn on_disks(self, log: &DiskRoom, state: &DiskRoom) -> Self {
+        let is_ample = Headroom::of(state).is_ample_for(state.total.saturating_sub(state.free));
         let relocation = if is_ample { Relocation::USUAL } else { Relocation::NONE };
-        Self { sizing: self.sizing.on_disk(room.total), relocation, ..self }
+        let (sizing, log_sizing) = (self.sizing.on_disk(state.total), self.log_sizing.on_disk(log.total));
+        Self { sizing, log_sizing, relocation, ..self }
     }
 
     /// The same for a measurement that changes something.
@@ -163,17 +168,17 @@ fn table(options: &StoreOptions) -> BlockBasedOptions {
     table
 }
 
-fn database(options: &StoreOptions, create: bool) -> Options {
+fn database(options: &StoreOptions, sizing: Sizing, create: bool) -> Options {
     let mut db = options.base.clone();
     db.create_if_missing(create);
     db.create_missing_column_families(create);
     db.set_max_open_files(options.open_files);
-    db.set_max_background_jobs(options.sizing.background_jobs);
-    db.set_max_subcompactions(options.sizing.subcompactions);
+    db.set_max_background_jobs(sizing.background_jobs);
+    db.set_max_subcompactions(sizing.subcompactions);
     db.set_keep_log_file_num(2);
     db.set_max_log_file_size(MIB);
-    db.set_max_manifest_file_size(options.sizing.fit(4 * MIB));
-    db.set_manifest_preallocation_size(options.sizing.fit(4 * MIB));
+    db.set_max_manifest_file_size(sizing.fit(4 * MIB));
+    db.set_manifest_preallocation_size(sizing.fit(4 * MIB));
     db.set_paranoid_checks(true);
     // After a crash the last record may be incomplete. Damage anywhere before it ends the recovery there, and the
     // witness beside the log says whether acknowledged entries are missing.
@@ -196,7 +201,7 @@ fn most_open_files(limit: u64) -> i32 {
 /// The state database. It is written without a WAL (`StateDb::commit`): an unsynced one can have holes after a power loss,
 /// and recovery does not notice them. The WAL that an older release left is read and flushed when the database is opened.
 pub(super) fn state_options(options: &StoreOptions, create: bool) -> Options {
-    let mut db = database(options, create);
+    let mut db = database(options, options.sizing, create);
     db.set_db_write_buffer_size(options.sizing.fit(64 * MIB) * options.sizing.buffer_factor);
     // Without a WAL, only this keeps the families consistent with each other after a crash.
     db.set_atomic_flush(true);
@@ -254,8 +259,8 @@ pub(super) fn state_families(options: &StoreOptions) -> Vec<ColumnFamilyDescript
 /// The log database. Every write is synced, so its WAL is the real log, and its tables have only the entries that
 /// were not removed yet. The family `default` has the vote and the bounds, and `entries` has the entries.
 pub(crate) fn log_options(options: &StoreOptions, create: bool) -> (Options, Vec<ColumnFamilyDescriptor>) {
-    let mut db = database(options, create);
-    let sizing = options.sizing;
+    let sizing = options.log_sizing;
+    let mut db = database(options, sizing, create);
     db.set_db_write_buffer_size(sizing.fit(32 * MIB));
     db.set_max_total_wal_size(sizing.fit(64 * MIB) as u64);
     db.set_track_and_verify_wals_in_manifest(true);

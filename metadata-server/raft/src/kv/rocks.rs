@@ -362,8 +362,13 @@ impl StateDb {
         Space::ALL.iter().map(|space| buffered_bytes(&self.db, self.cf(family(*space)))).sum()
     }
 
-    /// Begins to free the disk of the content of deleted small files, if that is much.
+    /// Begins to free the disk of the content of deleted small files, if that is much. After damage was found, it ends a
+    /// relocation without end instead, because a compaction that meets damage would end all writes.
     pub(crate) fn free_deleted_content(&self, headroom: Headroom) -> std::io::Result<()> {
+        if self.damage.is_found() {
+            drop(self.deleted_content.pause(&self.db, self.cf(family(Space::Inline))));
+            return Ok(());
+        }
         self.deleted_content.look(&self.db, self.cf(family(Space::Inline)), headroom)
     }
 
@@ -382,7 +387,7 @@ impl StateDb {
         self.tables(space)?.steps(headroom).map_err(|error| self.failed(error))
     }
 
-    /// Frees the space of the deleted rows in a range. Blocks.
+    /// Frees the space of the deleted rows in a range, unless damage was found. Blocks.
     pub(crate) fn compact_deletions(
         &self,
         space: Space,
@@ -391,7 +396,9 @@ impl StateDb {
     ) -> Result<(), KvError> {
         // Nobody looks at it meanwhile.
         drop(self.deleted_content.pause(&self.db, self.cf(family(Space::Inline))));
-        self.tables(space)?.compact(step, headroom);
+        if !self.damage.is_found() {
+            self.tables(space)?.compact(step, headroom);
+        }
         Ok(())
     }
 

@@ -62,11 +62,11 @@ impl Tables<'_> {
         })
     }
 
-    /// Does one step, unless the disk has no space for it. Blocks.
+    /// Does one step, unless it may take half of the free space: flushes and other compactions go on meanwhile. Blocks.
     pub fn compact(&self, (from, to): &KeyRange, headroom: Headroom) {
         let is_outside = |table: &LiveFile| table.end_key < *from || (to.is_some() && table.start_key > *to);
         let merged = self.files.iter().filter(|table| table.level == 0 || !is_outside(table));
-        if merged.map(|table| table.size as u64).sum::<u64>() < headroom.free {
+        if merged.map(|table| table.size as u64).sum::<u64>() < headroom.free / 2 {
             let mut options = CompactOptions::default();
             options.set_exclusive_manual_compaction(false);
             self.db.compact_range_cf_opt(self.family, from.as_ref(), to.as_ref(), &options);

@@ -55,6 +55,8 @@ pub struct Space {
     device: String,
     settings: SpaceSettings,
     seen: Mutex<Option<v1::DiskRoom>>,
+    /// As [`Volume::disks`] lists them.
+    disks: Mutex<Vec<Disk>>,
     reported_short: AtomicBool,
     full: AtomicBool,
     /// Each write looks at the disk first.
@@ -119,6 +121,7 @@ impl Space {
             device: String::new(),
             settings: SpaceSettings::default(),
             seen: Mutex::default(),
+            disks: Mutex::default(),
             reported_short: AtomicBool::new(false),
             full: AtomicBool::new(false),
             near: AtomicBool::new(false),
@@ -131,6 +134,13 @@ impl Space {
     /// What was seen last, of the disk with the least room above its reserve.
     pub fn room(&self) -> Option<v1::DiskRoom> {
         *self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// What was seen last of the disk that this database is on.
+    pub(crate) fn room_of(&self, database: Database) -> Option<v1::DiskRoom> {
+        let disks = self.disks.lock().unwrap_or_else(PoisonError::into_inner);
+        let Disk { free, total } = *disks.get(1 + database as usize).or(disks.first())?;
+        Some(v1::DiskRoom { free, total, reserve: self.settings.thresholds(total).reserve })
     }
 
     /// The device of the data directory; empty if it is not known.
@@ -192,6 +202,7 @@ impl Space {
         gauge!("fs_storage_reserve_bytes").set(thresholds.reserve as f64);
         gauge!("fs_storage_ballast_bytes").set(ballast as f64);
         *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
+        *self.disks.lock().unwrap_or_else(PoisonError::into_inner) = disks.to_vec();
         let reserve = thresholds.reserve;
         let short = is_reported_short(self.reported_short.load(Ordering::Relaxed), &now);
         match (self.reported_short.swap(short, Ordering::Relaxed), short) {
@@ -374,6 +385,20 @@ mod tests {
         assert_eq!(space.room().unwrap().free, 206 * MIB);
         space.before_write(Database::State, || 7 * MIB);
         assert!(is_short(&space.room().unwrap()));
+    }
+
+    /// A small disk for the log gave a large state the smallest buffers, and made it count as short of space.
+    #[test]
+    fn each_database_has_the_room_of_its_own_disk() {
+        let space = Space::unwatched();
+        let totals =
+            || [Database::Log, Database::State].map(|database| space.room_of(database).unwrap().total);
+        let disk = |total| Disk { free: total / 2, total };
+        space.note(&[disk(100 * GIB), disk(8 * GIB), disk(2000 * GIB)], 0);
+        assert_eq!(totals(), [8 * GIB, 2000 * GIB]);
+        assert_eq!(space.room(), space.room_of(Database::Log));
+        space.note(&[disk(GIB)], 0);
+        assert_eq!(totals(), [GIB; 2]);
     }
 
     #[test]

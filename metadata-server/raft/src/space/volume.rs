@@ -20,7 +20,7 @@ pub struct Disk {
 }
 
 pub trait Volume: Send + Sync {
-    /// The file systems that log and state are on; the first is the one with the ballast.
+    /// The file systems of the ballast, the log and the state, in this order. If there is only one, it has all three.
     fn disks(&self) -> io::Result<Vec<Disk>>;
     /// Bytes that the ballast file reserves, 0 if there is none.
     fn ballast(&self) -> io::Result<u64>;
@@ -70,7 +70,7 @@ impl Volume for DataDir {
             match disk(&self.dir.join(part)) {
                 Ok(disk) => disks.push(disk),
                 // Not formatted yet.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound => disks.push(disks[0]),
                 Err(error) => return Err(error),
             }
         }
@@ -154,10 +154,10 @@ mod tests {
     fn the_ballast_takes_its_bytes_and_gives_them_back() {
         let dir = tempfile::tempdir().unwrap();
         let volume = DataDir::new(dir.path());
-        assert_eq!(volume.disks().unwrap().len(), 1);
+        assert_eq!(volume.disks().unwrap().len(), 3);
         fs::create_dir(dir.path().join("state")).unwrap();
         let disks = volume.disks().unwrap();
-        assert_eq!((disks.len(), disks[0].total), (2, disks[1].total));
+        assert_eq!((disks.len(), disks[0].total), (3, disks[2].total));
         assert_eq!(volume.ballast().unwrap(), 0);
         volume.make_ballast(3 << 20).unwrap();
         assert_eq!(volume.ballast().unwrap(), 3 << 20);

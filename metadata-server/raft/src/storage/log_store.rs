@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use dfs_proto::v1::DiskRoom;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 use openraft::{EntryPayload, LogIdOptionExt, LogState, OptionalSend, RaftLogReader};
 use rocksdb::{DB, ReadOptions, WriteBatch};
@@ -123,10 +124,14 @@ impl LogStore {
         db.get_approximate_sizes_cf(entries(db), &[rocksdb::Range::new(&from, &to)]).iter().sum()
     }
 
+    fn room(&self) -> Option<DiskRoom> {
+        self.log.space.room_of(Database::Log)
+    }
+
     /// The index up to which entries must be purged, so that the rest is no more than the disk allows. None: all may stay.
     /// Blocks.
     pub fn excess(&self) -> Option<u64> {
-        let allowance = log_allowance(&self.log.space.room()?);
+        let allowance = log_allowance(&self.room()?);
         let fits_from = |index| self.bytes_between(index, u64::MAX) <= allowance;
         let bounds = self.bounds();
         let (mut low, mut high) = (bounds.purged.next_index(), bounds.last.next_index());
@@ -147,7 +152,7 @@ impl LogStore {
     /// Purges the excess before Raft starts, if there may be no space to apply the log again. The state must have `applied` on
     /// its disk. Blocks.
     pub(super) fn purge_excess(&self, applied: LogId) -> io::Result<()> {
-        if self.log.space.room().is_none_or(|room| self.bytes_between(0, u64::MAX) <= spare(&room)) {
+        if self.room().is_none_or(|room| self.bytes_between(0, u64::MAX) <= spare(&room)) {
             return Ok(());
         }
         if let Some(upto) = self.excess().map(|excess| excess.min(applied.index))
@@ -155,13 +160,16 @@ impl LogStore {
         {
             self.log.purge(entry.log_id)?;
         }
-        self.free_purged();
         Ok(())
     }
 
     /// Purged entries stay in their tables until new entries cause a compaction. A disk that is full gets few. Blocks.
     pub fn free_purged(&self) {
-        let Some(room) = self.log.space.room() else { return };
+        // A compaction that meets damage would end all writes.
+        if self.log.damage.is_found() {
+            return;
+        }
+        let Some(room) = self.room() else { return };
         let first = self.bounds().purged.next_index();
         if self.bytes_between(0, first) > spare(&room).max(log_allowance(&room) / 2)
             && self.bytes_between(first, u64::MAX) < room.free / 2

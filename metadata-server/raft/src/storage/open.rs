@@ -24,6 +24,7 @@ use super::witness::{Witness, WitnessFile};
 use crate::api::RaftSettings;
 use crate::kv::{StoreOptions, is_damage};
 use crate::recovery::new_group;
+use crate::space::Database;
 
 /// A file that a running member writes when it finds out that it has lost something.
 const LOST_MARK: &str = "lost";
@@ -154,8 +155,8 @@ pub fn open(settings: &RaftSettings, machine: Arc<dyn Machine>) -> Result<Opened
 fn store_options(settings: &RaftSettings) -> StoreOptions {
     let mut options = StoreOptions::new(settings.compression, settings.block_cache_bytes);
     options.stalls = settings.space.stalls().clone();
-    match settings.space.room() {
-        Some(room) => options.on_disk(&room),
+    match settings.space.room_of(Database::Log).zip(settings.space.room_of(Database::State)) {
+        Some((log, state)) => options.on_disks(&log, &state),
         None => options,
     }
 }
@@ -267,6 +268,10 @@ fn open_parts(
     let log = LogStore::new(raw, witness_file, Arc::clone(&state) as _, Arc::clone(&settings.space))?;
     if let Some(applied) = applied {
         log.purge_excess(applied)?;
+        // The log learns of this mark only after the replay.
+        if found_damage(dir, identity.raft_id).is_none() {
+            log.free_purged();
+        }
     }
     Ok((log, state))
 }
@@ -356,11 +361,11 @@ fn make_private(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use metadata_core::kv::WriteSet;
+    use metadata_core::kv::{Space, WriteSet};
     use openraft::EntryPayload;
 
     use super::*;
-    use crate::kv::{Compression, StateDb};
+    use crate::kv::{Compression, Headroom, StateDb};
     use crate::storage::machine::MetadataMachine;
     use crate::storage::state_rows::{APPLIED, applied_state};
     use crate::types::{Entry, log_id};
@@ -396,6 +401,26 @@ mod tests {
         options.damage.found("a test");
         let entry = Entry { log_id: log_id(1, 7, 0), payload: EntryPayload::Blank };
         assert!(state.apply(&[entry]).is_err() && !state.stands_still());
+    }
+
+    /// A compaction that meets damage ends all writes, and those for deletions went on after damage was found.
+    #[test]
+    fn deletions_are_not_compacted_after_damage() {
+        for is_damaged in [false, true] {
+            let dir = tempfile::tempdir().unwrap();
+            let options = StoreOptions::new(Compression::None, 1 << 20);
+            let db = StateDb::open(dir.path(), &options, true).unwrap();
+            let mut writes = WriteSet::default();
+            writes.put(Space::Inline, vec![1], vec![2].into());
+            db.commit(&writes, &[]).unwrap();
+            if is_damaged {
+                options.damage.found("a test");
+            }
+            db.compact_deletions(Space::Inline, &(None, None), Headroom::UNLIMITED).unwrap();
+            // A compaction begins with a flush.
+            let is_table = |file: fs::DirEntry| file.path().extension().is_some_and(|end| end == "sst");
+            assert_eq!(fs::read_dir(dir.path()).unwrap().flatten().any(is_table), !is_damaged);
+        }
     }
 
     /// An older release replaced damaged data and left the note of the damage behind. So the new data would have been given up
