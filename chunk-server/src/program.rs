@@ -3,6 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use dfs_types::limits::DEFAULT_RESERVE_BYTES;
 use dfs_types::{DfsError, OsEntropy};
 use server_kit::{ProgramSignals, systemd};
 
@@ -57,7 +58,13 @@ fn open_store(settings: &Settings) -> OpenStore {
 fn open_flat(settings: &Settings) -> OpenStore {
     let capacity_bytes = settings.capacity.unwrap_or(0);
     Arc::new(move |path, incarnation| {
-        let (store, report) = FlatStore::open_directory(path, FlatSettings { incarnation, capacity_bytes })?;
+        // Unlike that of a segment store, this store's own reserve is smaller than a member's.
+        let headroom_bytes = match metadata_headroom(path) {
+            0 => 0,
+            bytes => bytes + DEFAULT_RESERVE_BYTES,
+        };
+        let flat = FlatSettings { incarnation, capacity_bytes, headroom_bytes };
+        let (store, report) = FlatStore::open_directory(path, flat)?;
         tracing::info!(store = StoreKind::Flat.as_str(), chunks = report.chunks, "store open");
         Ok(Opened { store: Arc::new(store), report })
     })

@@ -51,6 +51,8 @@ pub struct FlatSettings {
     pub incarnation: Incarnation,
     /// What all chunk files may take; 0 is what the disk has.
     pub capacity_bytes: u64,
+    /// What new chunks leave free for others, beside the store's own reserve. Both together are at most a quarter of the disk.
+    pub headroom_bytes: u64,
 }
 
 /// A handle on an open directory of chunk files; writers keep it open too.

@@ -59,7 +59,7 @@ impl FlatStore {
     pub fn open(disk: Arc<dyn DiskTree>, settings: FlatSettings) -> Result<(Self, OpenReport), StoreError> {
         let core = Core {
             disk,
-            state: Mutex::new(State::new(settings.capacity_bytes)),
+            state: Mutex::new(State::new(settings.capacity_bytes, settings.headroom_bytes)),
             locks: NameLocks::default(),
             read_buffers: ReadBuffers::default(),
         };

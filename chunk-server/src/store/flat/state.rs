@@ -22,6 +22,7 @@ pub const MOST_FAILED_PUTS: u32 = 3;
 pub struct State {
     /// 0 is what the disk has.
     capacity: u64,
+    headroom: u64,
     pub chunks: u64,
     used: u64,
     /// Bytes promised to puts under way. They are counted here, because `fallocate` reserves nothing on ZFS.
@@ -37,8 +38,8 @@ pub struct State {
 }
 
 impl State {
-    pub fn new(capacity: u64) -> Self {
-        Self { capacity, ..Self::default() }
+    pub fn new(capacity: u64, headroom: u64) -> Self {
+        Self { capacity, headroom, ..Self::default() }
     }
 
     pub fn check_taking_changes(&self) -> Result<(), StoreError> {
@@ -125,7 +126,7 @@ impl State {
             capacity: if self.capacity == 0 { space.total } else { self.capacity },
             chunks: self.chunks,
             stopped,
-            upkeep: space.available.min(reserve(space)),
+            upkeep: space.available.min(self.reserve(space)),
             written: self.used,
             live: self.used,
             ..Usage::default()
@@ -133,17 +134,17 @@ impl State {
     }
 
     fn free(&self, space: &DiskSpace) -> u64 {
-        let on_disk = if space.new_files { space.available.saturating_sub(reserve(space)) } else { 0 };
+        let on_disk = if space.new_files { space.available.saturating_sub(self.reserve(space)) } else { 0 };
         let allowed = match self.capacity {
             0 => on_disk,
             capacity => on_disk.min(capacity.saturating_sub(self.used)),
         };
         allowed.saturating_sub(self.reserved)
     }
-}
 
-fn reserve(space: &DiskSpace) -> u64 {
-    MOST_RESERVE_BYTES.min(space.total / 16)
+    fn reserve(&self, space: &DiskSpace) -> u64 {
+        (MOST_RESERVE_BYTES.min(space.total / 16) + self.headroom).min(space.total / 4)
+    }
 }
 
 fn taken(file_length: u64) -> u64 {

@@ -18,7 +18,8 @@ use crate::store::suite::{self, Sample};
 use crate::store::{ChunkKey, ChunkMeta, ChunkStore, ChunkStoreExt, DeleteOutcome, StoreError};
 
 const MIB: u64 = 1 << 20;
-const SETTINGS: FlatSettings = FlatSettings { incarnation: Incarnation([3; 16]), capacity_bytes: 0 };
+const SETTINGS: FlatSettings =
+    FlatSettings { incarnation: Incarnation([3; 16]), capacity_bytes: 0, headroom_bytes: 0 };
 
 pub fn try_open(disk: &FaultyDisk) -> Result<(FlatStore, OpenReport), StoreError> {
     FlatStore::open(Arc::new(disk.clone()), SETTINGS)
@@ -218,11 +219,19 @@ fn a_full_disk_refuses_chunks_and_a_delete_frees_space_at_once() {
     }
 }
 
+/// Chunks took the reserve of a member on the same disk, and it refused all new metadata.
+#[test]
+fn chunks_leave_the_headroom_free_up_to_a_quarter_of_the_disk() {
+    let space = DiskSpace { total: 16 * MIB, available: 16 * MIB, new_files: true, read_only: false };
+    let free = [0, 2 * MIB, 100 * MIB].map(|headroom| super::State::new(0, headroom).usage(&space).free);
+    assert_eq!(free, [15 * MIB, 13 * MIB, 12 * MIB]);
+}
+
 /// As on ZFS, where the free space of the disk does not fall before the bytes are written.
 #[test]
 fn puts_under_way_hold_their_space_without_the_help_of_the_file_system() {
     let space = DiskSpace { total: 16 * MIB, available: 3 * MIB, new_files: true, read_only: false };
-    let (mut state, key) = (super::State::new(0), Sample::new(1, 1).key);
+    let (mut state, key) = (super::State::new(0, 0), Sample::new(1, 1).key);
     let first = state.begin_put(key, MIB, &space).unwrap();
     state.begin_put(key, MIB, &space).unwrap();
     assert_eq!(state.begin_put(key, 1, &space), Err(StoreError::NoSpace));
