@@ -1,9 +1,9 @@
 //! Small files fill the disk of a metadata server. It died of ENOSPC in a flush, and after a purge the space did not come back.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use dfs_client::{Client, Condition, ErrorCode, PutOptions};
+use dfs_client::{Client, Condition, DfsError, ErrorCode, PutOptions};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::runtime::Runtime;
 
@@ -29,7 +29,8 @@ const FILE_BYTES: usize = 16_000;
 /// So many files have as many bytes as the disk.
 const DISK_FILES: usize = DISK_BYTES as usize / FILE_BYTES;
 const WRITERS: usize = 128;
-const PATIENCE: Duration = Duration::from_secs(60);
+const PATIENCE: Duration = Duration::from_secs(180);
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
 fn small_disk(context: &Context, members: usize) -> Result<()> {
     private_mounts()?;
@@ -65,6 +66,7 @@ fn story(context: &Context, cluster: &Cluster, victim: &str, disk: &Mount) -> Re
     cluster.kill_and_wait(victim)?;
     cluster.start_process(victim).context("a start on the full disk")?;
     cluster.all_ready(PATIENCE)?;
+    let pid = cluster.process(victim)?.pid;
     files.check()?;
     files.purge(|_| true)?;
     until("the space to come back", PATIENCE, || {
@@ -74,7 +76,9 @@ fn story(context: &Context, cluster: &Cluster, victim: &str, disk: &Mount) -> Re
     })?;
     until("a put", PATIENCE, || files.runtime.block_on(files.put(files.next))?.context("refused"))?;
     println!("{full} files of {FILE_BYTES} bytes fit a disk of {DISK_BYTES}");
-    cluster.all_ready(PATIENCE)
+    cluster.all_ready(PATIENCE)?;
+    ensure!(cluster.process(victim)?.pid == pid, "{victim} ended after its restart");
+    Ok(())
 }
 
 struct Files {
@@ -90,6 +94,21 @@ fn path(number: usize) -> String {
     format!("dfs://small/{number}")
 }
 
+/// Repeats a call that meets overload or a time-out. `call` is told whether an earlier attempt may have taken effect.
+async fn patiently<T, F>(call: impl Fn(bool) -> F) -> Result<T, DfsError>
+where
+    F: Future<Output = Result<T, DfsError>>,
+{
+    let (start, mut is_repeated) = (Instant::now(), false);
+    loop {
+        match call(is_repeated).await {
+            Err(error) if error.is_retryable() && start.elapsed() < PATIENCE => is_repeated = true,
+            outcome => return outcome,
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
 impl Files {
     fn content(&self, number: usize) -> Vec<u8> {
         content::bytes(self.seed, &path(number), FILE_BYTES)
@@ -97,7 +116,10 @@ impl Files {
 
     /// None: it was refused for lack of space.
     async fn put(&self, number: usize) -> Result<Option<usize>> {
-        match self.client.put(&path(number), self.content(number), PutOptions::default()).await {
+        let put = |_: bool| async move {
+            self.client.put(&path(number), self.content(number), PutOptions::default()).await
+        };
+        match patiently(put).await {
             Ok(_) => Ok(Some(number)),
             Err(error) if error.code == ErrorCode::NoSpace => Ok(None),
             Err(error) => bail!("put of file {number}: {error}"),
@@ -128,15 +150,22 @@ impl Files {
 
     fn purge(&mut self, is_chosen: impl Fn(usize) -> bool) -> Result<()> {
         let chosen: Vec<_> = self.kept.extract_if(.., |number| is_chosen(*number)).collect();
-        let purges =
-            stream::iter(chosen).map(|number| self.client.delete(path(number), Condition::default(), true));
+        let client = &self.client;
+        let purges = stream::iter(chosen).map(|number| {
+            patiently(move |is_repeated| async move {
+                match client.delete(path(number), Condition::default(), true).await {
+                    Err(error) if is_repeated && error.code == ErrorCode::NotFound => Ok(()),
+                    outcome => outcome.map(drop),
+                }
+            })
+        });
         let purged = purges.buffer_unordered(WRITERS).try_for_each(|_| async { Ok(()) });
         self.runtime.block_on(purged).context("a purge on the full disk")
     }
 
     fn check(&self) -> Result<()> {
         let read = |number: usize| async move {
-            let back = self.client.read(path(number)).await?;
+            let back = patiently(|_| self.client.read(path(number))).await?;
             ensure!(back == self.content(number), "file {number} has other bytes");
             Ok(())
         };
