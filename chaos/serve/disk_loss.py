@@ -110,6 +110,43 @@ def two_disks():
     server.stop()
 
 
+def pruned_key():
+    """The backup on the second disk must open with the keys that `key prune` leaves."""
+
+    def prune(disk):
+        return dfsctl(f"key prune {disk}/metadata/master.key", code=None)
+
+    for disk in "uv":
+        insert_new(disk)
+    server = serve("u", "v")
+    ledger = Ledger("u")
+    until("a backup", Path("v/metadata/backup/backup.json").exists)
+    ledger.put()
+    ledger.put()
+    # One that serve does not renew, as on a disk that was its target earlier.
+    shutil.copytree("v/metadata/backup", "u/metadata/backup")
+    added = dfsctl("key add u/metadata/master.key").stdout
+    until("the key on the member", lambda: dfsctl("key rotate"), pause=0.5, tolerated=AssertionError)
+    until("the old logs to be erased", lambda: not dfsctl_json("key status")["old_keys_needed"])
+    refusal = prune("v")
+    assert refusal.returncode == 4 and "u/metadata/backup" in refusal.stderr, refusal
+    assert Path("v/metadata/master.key").read_text().startswith("1:")
+    assert "on every metadata server" not in added, added
+    shutil.rmtree("u/metadata/backup")
+    until("the next backup", lambda: prune("u").returncode == prune("v").returncode == 0, pause=0.5)
+    assert Path("v/metadata/master.key").read_text().startswith("2:")
+    server.process.kill()
+    server.process.wait()
+    until("the end of the servers", lambda: not servers())
+
+    unmount("u")
+    insert_new("u")
+    assert dfsctl_json("serve u v --restore v/metadata/backup")["files"] == len(ledger.keys)
+    server = serve("u", "v")
+    ledger.verify()
+    server.stop()
+
+
 def removed_disks():
     """One has a member and one has none. The key is added before serve's next look at the cluster."""
 
@@ -147,4 +184,4 @@ def full_disk():
     server.stop()
 
 
-run_cases(three_disks, two_disks, removed_disks, full_disk)
+run_cases(three_disks, two_disks, pruned_key, removed_disks, full_disk)

@@ -9,6 +9,7 @@ use clap::Subcommand;
 use dfs_client::v1;
 use dfs_types::ids::hex;
 use dfsctl_kit::countdown::Countdown;
+use dfsctl_setup::serve::{backups_must_not_need, is_served_key_file};
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
@@ -63,13 +64,14 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
             let file = given_or_dev(file, context)?;
             let added = file::add(&file)?;
             let value = json!({ "file": file, "generation": added.generation, "key_id": hex(&added.id()) });
-            context.output.result(&value, || {
-                format!(
-                    "generation {} is in {}. Put the same file on every metadata server, or in its keeper, then `dfsctl key rotate`",
-                    added.generation,
-                    file.display()
-                )
-            })
+            let next = if is_served_key_file(&file, context.config_file().ok().as_deref()) {
+                "`dfsctl serve` gives it to all servers of this machine within seconds. Put the same file on the metadata servers of other \
+                 machines, if any have joined, then run `dfsctl key rotate`"
+            } else {
+                "Put the same file on every metadata server, or in its keeper, then `dfsctl key rotate`"
+            };
+            let text = || format!("generation {} is in {}. {next}", added.generation, file.display());
+            context.output.result(&value, text)
         }
         KeyCommand::Prune { file, status, countdown } => {
             let file = given_or_dev(file, context)?;
@@ -93,6 +95,9 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
             let old: Vec<u32> =
                 held.iter().map(|master| master.generation).filter(|old| *old < generation).collect();
             if !old.is_empty() {
+                let going = held.iter().filter(|master| master.generation < generation);
+                let ids: Vec<String> = going.map(|master| hex(&master.id())).collect();
+                backups_must_not_need(&ids, &file, context.config_file().ok().as_deref())?;
                 let plan = format!(
                     "This will delete {} from {}. Backups from before the rotation do not open without the old keys.",
                     generations(&old),

@@ -1,4 +1,5 @@
 //! Backups of the metadata to another disk: every few minutes and at a stop while there is one member, else daily.
+//! A rotation of the master key is followed by one at once, so that the old key can be removed.
 //!
 //! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
 
@@ -9,10 +10,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use dfs_client::Client;
+use dfs_types::ids::hex;
 use tokio::process::Command;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
+use super::backup_keys::needed_keys;
 use super::disk::Disk;
 use super::files::make_folder;
 use super::instance::Instance;
@@ -54,10 +58,21 @@ impl Instance {
         others.next_back().map(|(number, _)| (*number, Duration::from_millis(BACKUP_PERIOD_MS)))
     }
 
-    pub fn back_up_if_due(&mut self) {
+    pub async fn back_up_if_due(&mut self, client: Option<&Client>) {
         let Some((number, period)) = self.backup_plan() else { return };
+        let needed = needed_keys(&backup_dir(&self.disks[&number].path)).unwrap_or_default();
+        let needs_other_than = |current: &String| needed.iter().any(|id| id != current);
+        let needs_old_key = match client {
+            // The kit spares most of the calls, but only the cluster knows whether its newest key is in use.
+            Some(client) if self.kit.newest_key_id().as_ref().is_none_or(needs_other_than) => {
+                let info = client.master_key().await;
+                info.is_ok_and(|info| !info.rotating && needs_other_than(&hex(&info.key_id)))
+            }
+            _ => false,
+        };
+        let interval = if needs_old_key { Duration::ZERO } else { period };
         let is_due = |last: &BackupRun| {
-            let wait = if last.has_failed.load(Ordering::Relaxed) { RETRY } else { period };
+            let wait = if last.has_failed.load(Ordering::Relaxed) { RETRY } else { interval };
             let has_new_target = last.target != number || !backup_dir(&self.disks[&number].path).exists();
             last.task.is_finished() && (last.began.elapsed() >= wait || has_new_target)
         };

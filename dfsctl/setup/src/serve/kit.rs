@@ -85,6 +85,11 @@ impl Kit {
         text_file::read(&dir.join(MASTER_KEY)).is_ok_and(|keys| keys.lines().all(has))
     }
 
+    /// In hex. Unknown with a command.
+    pub fn newest_key_id(&self) -> Option<String> {
+        Masters::parse(&self.master_key).ok().map(|masters| dfs_types::ids::hex(&masters.newest().id()))
+    }
+
     pub fn equals(&self, other: &Self) -> bool {
         self.master_key == other.master_key && self.root.cert_pem() == other.root.cert_pem()
     }

@@ -13,6 +13,7 @@
 //! ```
 
 mod backup;
+mod backup_keys;
 mod certificate;
 mod credentials;
 mod disk;
@@ -42,6 +43,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::cluster::token::OfferArgs;
 use crate::machine::restore::source::{Source, SourceOptions};
 use crate::{CliError, Context};
+pub use backup_keys::{backups_must_not_need, is_served_key_file};
 use endpoint::EndpointArgs;
 use first_buckets::FirstBuckets;
 use instance::Instance;

@@ -55,7 +55,7 @@ impl Instance {
             }
             let outcome = self.follow_cluster(&mut client, &mut renewal_due).await;
             failures = if outcome.is_ok() { 0 } else { failures + 1 };
-            self.back_up_if_due();
+            self.back_up_if_due(client.as_ref()).await;
             if (failures == 0 || failures >= QUIET_FAILURES) && self.report("cluster", outcome) != Some(false)
             {
                 cluster_due = now + CLUSTER_POLL;
