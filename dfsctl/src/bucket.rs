@@ -156,14 +156,27 @@ struct Settings {
 #[derive(Clone, Copy, Debug)]
 struct TrashRetention {
     ms: u64,
-    /// A number without a unit counts seconds, but its writer may mean days or versions.
-    is_ambiguous: bool,
+    doubt: Option<Doubt>,
+}
+
+/// Why the writer of a duration may mean a much longer one.
+#[derive(Clone, Copy, Debug)]
+enum Doubt {
+    /// It counts seconds, not days or versions.
+    NoUnit,
+    /// It counts minutes, not months.
+    LoneM,
 }
 
 impl TrashRetention {
     fn parse(text: &str) -> Result<Self, String> {
         let ms = format::parse_duration_ms(text)?;
-        Ok(Self { ms, is_ambiguous: ms > 0 && is_bare_number(text.trim()) })
+        let doubt = if ms > 0 && is_bare_number(text.trim()) {
+            Some(Doubt::NoUnit)
+        } else {
+            flag_values::minutes_warning(text).map(|_| Doubt::LoneM)
+        };
+        Ok(Self { ms, doubt })
     }
 }
 
@@ -230,14 +243,17 @@ impl Settings {
         })
     }
 
-    fn ambiguous_retention_plan(&self, name: &str) -> Option<String> {
-        let retention = self.trash_retention.filter(|retention| retention.is_ambiguous)?;
-        Some(format!(
-            "This will purge deleted and overwritten files of {name} after {}.\nFor days, write --trash-retention {}d. For a \
-             number of versions, use `dfsctl bucket lifecycle --keep-versions`.",
-            format::exact_duration(retention.ms),
-            retention.ms / 1000
-        ))
+    /// If the trash retention may be meant otherwise: how it was read, and on a second line how to write what may be meant.
+    fn doubtful_retention(&self) -> Option<String> {
+        let retention = self.trash_retention?;
+        let advice = match retention.doubt? {
+            Doubt::NoUnit => format!(
+                "For days, write --trash-retention {}d. For a number of versions, use `dfsctl bucket lifecycle --keep-versions`.",
+                retention.ms / 1000
+            ),
+            Doubt::LoneM => "`m` means minutes. Write `months` for months, or `min` for minutes.".to_owned(),
+        };
+        Some(format!("{}.\n{advice}", format::exact_duration(retention.ms)))
     }
 
     /// What of this change cannot be taken back. A caller who may not look at the bucket gets the cluster's refusal later.
@@ -284,8 +300,10 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 Realm::None => v1::RealmKind::None,
             };
             let options = settings.options(None, &client, context).await?;
-            if let Some(plan) = settings.ambiguous_retention_plan(&name) {
-                countdown.announce(context, &plan).await?;
+            if let Some(time) = settings.doubtful_retention() {
+                let plan =
+                    format!("The new bucket {name} will keep deleted and overwritten files for {time}");
+                countdown.announce_reversible(context, &plan).await?;
             }
             let bucket = client.create_bucket(&name, BucketOptions { realm, ..options }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
@@ -313,8 +331,10 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     context,
                 );
             }
+            let purge =
+                |time| format!("This will purge deleted and overwritten files of {name} after {time}");
             let plans =
-                [settings.irreversible_plan(&name, &client).await, settings.ambiguous_retention_plan(&name)];
+                [settings.irreversible_plan(&name, &client).await, settings.doubtful_retention().map(purge)];
             let plans: Vec<String> = plans.into_iter().flatten().collect();
             if !plans.is_empty() {
                 countdown.announce(context, &plans.join("\n")).await?;

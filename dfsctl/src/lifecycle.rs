@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use clap::error::{ContextKind, ContextValue, ErrorKind};
 use dfs_client::v1::{LifecycleRule, RuleTag};
+use dfs_types::limits::MAX_LIFECYCLE_KEPT;
 use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 use tool_kit::address::url_path;
@@ -53,7 +55,7 @@ pub(crate) struct LifecycleArgs {
     #[arg(long, value_name = "DAYS", value_parser = flag_values::days, requires = "set")]
     past: Option<u32>,
     /// Always keep this number of the newest old versions
-    #[arg(long, alias = "keep", value_name = "N", requires = "past", value_parser = flag_values::count(0..=u32::MAX))]
+    #[arg(long, alias = "keep", value_name = "N", requires = "past", value_parser = flag_values::count(0..=MAX_LIFECYCLE_KEPT))]
     keep_versions: Option<u32>,
     /// Delete the delete markers of files that have no version any more
     #[arg(long, requires = "set")]
@@ -63,6 +65,21 @@ pub(crate) struct LifecycleArgs {
     uploads: Option<u32>,
     #[command(flatten)]
     countdown: Countdown,
+}
+
+/// For `--keep-versions` on another command, clap suggests a similar name such as `--keep`, which is a time there.
+pub(crate) fn correct_tip(error: &mut clap::Error) {
+    let is_ours = matches!(
+        error.get(ContextKind::InvalidArg),
+        Some(ContextValue::String(option)) if option.starts_with("--keep-version")
+    );
+    if is_ours && error.kind() == ErrorKind::UnknownArgument {
+        let tip =
+            "to keep N old versions: dfsctl bucket lifecycle BUCKET --set RULE --past DAYS --keep-versions N";
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::Usage);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
 }
 
 pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), CliError> {

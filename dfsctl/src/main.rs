@@ -205,7 +205,8 @@ fn main() -> ExitCode {
         .and_then(|matches| Cli::from_arg_matches(&matches).map(|cli| (cli, matches)));
     let (cli, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => {
+        Err(mut error) => {
+            lifecycle::correct_tip(&mut error);
             if error.use_stderr() && wants_json(std::env::args_os()) {
                 Output::new(Format::Json, false).error(&usage(&error));
             } else {
@@ -223,7 +224,7 @@ fn main() -> ExitCode {
     let timeout = cli.timeout.map(std::time::Duration::from_secs);
     let context = Context::new(cli.config, cli.context, timeout, Output::new(cli.output, cli.quiet));
     for warning in time_warnings::of(&command, &matches, SystemClock::new().unix_millis()) {
-        context.output.warning(warning);
+        Output::new(cli.output, cli.quiet && !time_warnings::outlasts_quiet(&warning)).warning(warning);
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

@@ -18,6 +18,11 @@ pub(crate) struct StatusArgs {
 
 pub(crate) async fn run(args: StatusArgs, context: &Context) -> Result<(), CliError> {
     if let Some(content) = args.content {
+        ipfs::must_be_content(&content).map_err(|mut error| {
+            let others = "`dfsctl status` alone shows the cluster, `dfsctl stat` a file, and `dfsctl bucket show` a bucket";
+            let hint = error.hint.take().map_or_else(|| others.to_owned(), |hint| format!("{hint}. {others}"));
+            error.with_hint(hint)
+        })?;
         return ipfs::status::run(&content, context).await;
     }
     let parsed = ClusterArgs::augment_args(clap::Command::new("cluster"))

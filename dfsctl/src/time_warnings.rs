@@ -24,6 +24,11 @@ pub(crate) fn of(mut command: &Command, mut matches: &ArgMatches, now_ms: u64) -
     warnings
 }
 
+/// A trash retention that is shorter than it was meant purges files, so `--quiet` does not hide its warning.
+pub(crate) fn outlasts_quiet(warning: &str) -> bool {
+    warning.starts_with("--trash-retention ")
+}
+
 fn warning(option: &Arg, matches: &ArgMatches, is_short: bool, now_ms: u64) -> Option<String> {
     let (id, kind) = (option.get_id().as_str(), option.get_value_names()?.first()?.as_str());
     if !["TIME", "DURATION", "PERIOD", "MOMENT"].contains(&kind) {

@@ -24,6 +24,18 @@ impl Countdown {
     /// # Errors
     /// If the terminal cannot show the plan.
     pub async fn announce(self, context: &Context, plan: &str) -> Result<(), CliError> {
+        self.wait(context, plan, "This cannot be undone. ").await
+    }
+
+    /// The same for a change that can be taken back, but may not be what was meant.
+    ///
+    /// # Errors
+    /// If the terminal cannot show the plan.
+    pub async fn announce_reversible(self, context: &Context, plan: &str) -> Result<(), CliError> {
+        self.wait(context, plan, "").await
+    }
+
+    async fn wait(self, context: &Context, plan: &str, stakes: &str) -> Result<(), CliError> {
         let plan = plan.lines().map(printable).collect::<Vec<_>>().join("\n");
         // Any of the three, so that neither `| tee` nor `xargs` takes the wait away.
         let is_watched = std::io::stdin().is_terminal()
@@ -35,7 +47,7 @@ impl Countdown {
         }
         let seconds = WAIT.as_secs();
         let notice = format!(
-            "{plan}\nThis cannot be undone. It begins in {seconds} seconds: Ctrl-C cancels it, and --yes does not wait."
+            "{plan}\n{stakes}It begins in {seconds} seconds: Ctrl-C cancels it, and --yes does not wait."
         );
         let notice = if context.output.is_json() {
             serde_json::json!({ "warning": notice }).to_string()

@@ -67,7 +67,7 @@ pub(crate) fn content_address(text: &str) -> Option<Result<IpfsPath, CliError>> 
 }
 
 /// Reads what can only be an address of content.
-fn must_be_content(text: &str) -> Result<IpfsPath, CliError> {
+pub(crate) fn must_be_content(text: &str) -> Result<IpfsPath, CliError> {
     uri::parse(text).map_err(|error| refused(text, error))
 }
 

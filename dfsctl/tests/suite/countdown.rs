@@ -64,11 +64,22 @@ async fn a_trash_retention_without_a_unit_leaves_time_to_cancel() {
     for (verb, flag) in [("set", "--keep"), ("set", "--trash-retention"), ("create", "--trash-retention")] {
         let (code, shown) = on_terminal(&shell, &["bucket", verb, "photos", flag, "3"]).await;
         assert_eq!(code, Some(130), "{verb} {flag}: {shown}");
-        assert!(shown.contains("of photos after 3 seconds") && shown.contains("--keep-versions"), "{shown}");
+        let plan = if verb == "set" { "of photos after 3 seconds" } else { "files for 3 seconds" };
+        assert!(shown.contains(plan) && shown.contains("--keep-versions"), "{shown}");
+        assert_eq!(shown.contains("cannot be undone"), verb == "set", "{shown}");
+
+        let (code, shown) = on_terminal(&shell, &["bucket", verb, "photos", flag, "6m"]).await;
+        assert_eq!(code, Some(130), "{verb} {flag}: {shown}");
+        assert!(shown.contains("`m` means minutes"), "{shown}");
     }
     shell.fails(3, &["bucket", "show", "photos"]).await;
 
-    for options in ["create photos --keep 3 --yes", "set photos --keep 3s", "set photos --keep 0"] {
+    for options in [
+        "create photos --keep 3 --yes",
+        "set photos --keep 3s",
+        "set photos --keep 6min",
+        "set photos --keep 0",
+    ] {
         let args: Vec<&str> = ["bucket"].into_iter().chain(options.split(' ')).collect();
         let (code, shown) = on_terminal(&shell, &args).await;
         assert_eq!(code, Some(0), "{options}: {shown}");

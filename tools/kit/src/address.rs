@@ -69,6 +69,10 @@ impl Address {
 
     /// The address of a file.
     pub fn file(&self) -> Result<DfsPath, CliError> {
+        if self.key.is_empty() {
+            let message = format!("{self} names a bucket: name a file in it, or use -r for all its files");
+            return Err(CliError::usage(message));
+        }
         if self.is_directory() {
             return Err(CliError::usage(format!("{self} names a directory: name a file, or use -r")));
         }
