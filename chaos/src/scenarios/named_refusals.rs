@@ -115,9 +115,6 @@ fn run(_: &Context) -> Result<()> {
         let said = String::from_utf8(output.stderr)?;
         // A hint or a warning does not count.
         let is_named = said.lines().any(|line| line.starts_with("dfsctl: ") && line.contains(bucket));
-        if *bucket == "vault" && said.contains("ask an administrator") {
-            failures.push(format!("{user}: {line}: no right helps against a lock: {said}"));
-        }
         if output.status.code() != Some(*code) || !is_named {
             failures.push(format!("{user}: {line}: {}, expected {code} and {bucket}: {said}", output.status));
         }

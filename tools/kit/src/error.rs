@@ -133,12 +133,6 @@ impl From<transport::TransportError> for CliError {
     }
 }
 
-/// No right helps against a lock, and the message has the way out. These refusals have no reason, so only their words tell.
-fn is_about_lock(error: &DfsError) -> bool {
-    let phrases = ["has a locked version", "version is locked", "has a legal hold"];
-    phrases.iter().any(|phrase| error.message.contains(phrase))
-}
-
 /// What a person can do about an error, if its message does not say so.
 fn hint(error: &DfsError) -> Option<String> {
     // A hint for the code alone could contradict the remedy for this cause.
@@ -152,8 +146,8 @@ fn hint(error: &DfsError) -> Option<String> {
         ErrorCode::Unauthenticated => {
             "name a good API key as api_key_file in dfsctl.toml, or log in with `dfsctl login`"
         }
-        ErrorCode::PermissionDenied if is_about_lock(error) => return None,
-        ErrorCode::PermissionDenied => "ask an administrator of the cluster for the right",
+        // Object Lock refuses with this code too, and no right helps then.
+        ErrorCode::PermissionDenied => "if you lack a right, ask an administrator of the cluster for it",
         ErrorCode::VersionMismatch => "`dfsctl stat` shows what is there now",
         ErrorCode::BucketNotEmpty => {
             "`dfsctl rm -r --purge dfs://BUCKET/` deletes all its files for good, also those that were deleted and are kept"
