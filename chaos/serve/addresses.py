@@ -94,6 +94,11 @@ def wrong_port():
                         assert right != "s3" or (status, body[:7]) == (400, "<Error>"), (name, path, status, body)
                         assert str(all_ports()[right]) not in re.sub(r"\w{12,}", "", body), body
         assert "DFS_FILES_URL" in json.loads(curl(urls["console"] + "/ready")[1])["detail"]
+        # A chunk server refused in gRPC's way, with 200, so `aws s3 mv` deleted its source.
+        node = re.search(r"127\.0\.0\.1:\d+", dfsctl("node ls --output json").stdout)[0]
+        for options in [(), SIGNED, ("-T", CA, *SIGNED), ("-T", CA, "-H", "content-type: application/grpc")]:
+            status, body = curl(f"https://{node}/users/a", *options)
+            assert 400 <= status < 500 and "AWS_ENDPOINT_URL" in body, (options, status, body)
         # These are names of buckets too.
         for path in ["/users/a", "/files", "/health", "/api/x"]:
             for options in [(), browser, SIGNED]:

@@ -340,6 +340,7 @@ fn router(
         .merge(http::reflection_for_servers(SERVICES))
         .layer(from_fn_with_state(refusals, admission::count_refusals))
         .merge(data_routes::routes(data, first_messages))
+        .layer(server_kit::middleware::from_fn(server_kit::wrong_port::grpc_only))
         .layer(from_fn_with_state(methods, server_kit::observe::middleware)))
 }
 

@@ -8,7 +8,7 @@ use axum::response::{IntoResponse as _, Response};
 use dfs_types::ErrorCode;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::request::Parts;
-use http::{HeaderName, StatusCode};
+use http::{HeaderName, Method, StatusCode};
 
 use crate::Problem;
 use crate::middleware::Next;
@@ -69,17 +69,21 @@ impl Port {
 
     /// For a request that has come to this port, and is meant for another one.
     pub fn hint(self, meant: Self) -> String {
-        let place = match meant {
+        format!("This port is for {}. {}", self.purpose(), meant.directions())
+    }
+
+    fn directions(self) -> String {
+        let place = match self {
             Self::S3 => "the gateway's S3 port (AWS_ENDPOINT_URL in s3.env; by default 9000)",
             Self::Files => {
-                "the gateway's web port (DFS_FILES_URL in s3.env; by default 9002 with dfsctl serve, and else 9001)"
+                "the gateway's web port (DFS_FILES_URL in s3.env; by default 9002 with dfsctl serve, and 9001 with cluster init, Compose and Helm)"
             }
             Self::Console => {
                 "the console's port (by default 9001 with dfsctl serve, and 9002 with Compose and Helm)"
             }
             Self::Rest => "the port of a metadata server (DFS_REST_URL in s3.env)",
         };
-        format!("This port is for {}. For {}, use {place}", self.purpose(), meant.purpose())
+        format!("For {}, use {place}", self.purpose())
     }
 
     fn purpose(self) -> &'static str {
@@ -116,14 +120,7 @@ pub async fn middleware(State(own): State<Port>, request: Request, next: Next) -
     if !(is_page_for_s3 || matches!(response.status().as_u16(), 400 | 401 | 403 | 404 | 405 | 421)) {
         return response;
     }
-    let hint = own.hint(meant);
-    let hinted = if meant == Port::S3 {
-        // S3 clients show only XML, and take 404 for an object that does not exist.
-        let error = format!("<Error><Code>InvalidRequest</Code><Message>{hint}</Message></Error>");
-        (StatusCode::BAD_REQUEST, [(CONTENT_TYPE, "application/xml")], Body::from(error)).into_response()
-    } else {
-        Problem::new(ErrorCode::NotFound, format!("there is no such route. {hint}")).into_response()
-    };
+    let hinted = refusal(Some(meant), &own.hint(meant));
     // The port's other headers stay, such as those that restrict browsers.
     let ((mut head, _), (new, body)) = (response.into_parts(), hinted.into_parts());
     head.status = new.status;
@@ -131,4 +128,31 @@ pub async fn middleware(State(own): State<Port>, request: Request, next: Next) -
     head.headers.remove(WWW_AUTHENTICATE);
     head.headers.extend(new.headers);
     Response::from_parts(head, body)
+}
+
+/// A layer for a port that has only gRPC and a few routes. gRPC refuses with the HTTP status 200, which an S3 client takes for
+/// a stored object: `aws s3 mv` would then delete its source.
+pub async fn grpc_only(request: Request, next: Next) -> Response {
+    let (head, body) = request.into_parts();
+    if starts_with(&head, CONTENT_TYPE, "application/grpc") && head.method == Method::POST {
+        return next.run(Request::from_parts(head, body)).await;
+    }
+    let meant = Port::meant_by(&head);
+    let response = next.run(Request::from_parts(head, body)).await;
+    let content_type = response.headers().get(CONTENT_TYPE);
+    if !content_type.is_some_and(|found| found.as_bytes().starts_with(b"application/grpc")) {
+        return response;
+    }
+    let directions = meant.unwrap_or(Port::S3).directions();
+    refusal(meant, &format!("This port is for gRPC within the cluster. {directions}"))
+}
+
+fn refusal(meant: Option<Port>, hint: &str) -> Response {
+    if meant == Some(Port::S3) {
+        // S3 clients show only XML, and take 404 for an object that does not exist.
+        let error = format!("<Error><Code>InvalidRequest</Code><Message>{hint}</Message></Error>");
+        (StatusCode::BAD_REQUEST, [(CONTENT_TYPE, "application/xml")], Body::from(error)).into_response()
+    } else {
+        Problem::new(ErrorCode::NotFound, format!("there is no such route. {hint}")).into_response()
+    }
 }

@@ -219,6 +219,7 @@ fn router<B: OwnBlocks>(service: Service<B>, health: &Health) -> Result<Router, 
         .merge(open)
         .merge(health.routes())
         .route("/metrics", get(metrics_for_servers))
+        .layer(server_kit::middleware::from_fn(server_kit::wrong_port::grpc_only))
         .layer(server_kit::middleware::from_fn_with_state(methods, server_kit::observe::middleware)))
 }
 
