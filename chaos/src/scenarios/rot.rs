@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use chunk_format::record::{RECORD_HEADER_BYTES, SEGMENT_HEADER_BYTES, groups_offset, trailer_offset};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::content;
-use crate::curl::signed_s3;
+use crate::curl::{Curl, signed_s3};
 use crate::disks::{self, DataRecord, flip, good_copies};
 use crate::scenario::Tier;
 use crate::shapes::Shapes;
@@ -136,6 +136,36 @@ fn put_onto_rot(context: &Context) -> Result<()> {
             content::check_file(&back, context.seed, &label, length)?;
             std::fs::remove_file(&back)?;
         }
+    }
+    commits_onto_rot(&cluster, context.seed)
+}
+
+/// A commit over REST comes without a plan, so it must not rely on a bad copy either.
+fn commits_onto_rot(cluster: &Cluster, seed: u64) -> Result<()> {
+    let (curl, data_dir) = (Curl::new(cluster)?, cluster.process("n1")?.data_dir);
+    // The end of a chunk is always read. The rest is read if no receipt says that a node has just hashed it.
+    for (name, offset, has_receipts) in [("end", 299_000, true), ("start", 0, false)] {
+        let bytes = content::bytes(seed, name, 300_000);
+        let plan = curl.init(&format!("/rot/{name}"), bytes.len() as u64)?;
+        let mut chunk = curl.send_chunk(&plan, 0, &bytes)?;
+        if !has_receipts {
+            let first = curl.init("/rot/first", bytes.len() as u64)?;
+            let chunks = [curl.send_chunk(&first, 0, &bytes)?];
+            curl.ok(
+                "POST",
+                "/commit_upload",
+                Some(&json!({"upload_id": first["upload_id"], "chunks": chunks})),
+            )?;
+            chunk["receipts"] = json!([]);
+        }
+        let record = disks::data_records(&data_dir)?.pop().context("no record")?;
+        flip(&record.file, record.sealed_offset + offset)?;
+        let commit = |chunk: &Value| json!({"upload_id": plan["upload_id"], "chunks": [chunk]});
+        curl.commit_refused(&commit(&chunk), 409, "chunks_missing")?;
+        until("a commit of the chunk that was sent again", Duration::from_secs(60), || {
+            curl.ok("POST", "/commit_upload", Some(&commit(&curl.send_chunk(&plan, 0, &bytes)?))).map(drop)
+        })?;
+        ensure!(cluster.dfsctl(["cat", &format!("dfs://rot/{name}")])? == bytes, "{name} has other bytes");
     }
     Ok(())
 }

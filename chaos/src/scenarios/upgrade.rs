@@ -12,6 +12,7 @@ use serde_json::{Value, json};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health, Process, binaries, checked};
+use crate::curl::Curl;
 use crate::faults::needs::{FORMER_PROGRAMS, missing};
 use crate::scenario::{Need, Weight};
 use crate::wait::until;
@@ -70,8 +71,14 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     let [reads_shards, reads_compressed] =
         [RELEASE_0_9, RELEASE_0_11].map(|level| former_level >= u64::from(level));
 
+    let commits = reads_compressed.then(|| bench.commit_by_hand("by-hand-former")).transpose()?;
+
     let members = cluster.names("metadata-server")?;
     bench.replace_all(&members)?;
+    if let Some(commits) = &commits {
+        bench.repeat_commits(commits)?;
+        bench.repeat_commits(&bench.commit_by_hand("by-hand-before-raise")?)?;
+    }
     bench.there_and_back(&members)?;
     if early {
         bench.raise()?;
@@ -156,6 +163,27 @@ impl Bench<'_> {
         let deleted = self.put(&self.former, name, length)?;
         self.dfsctl(&self.former, ["rm", &address(name)])?;
         Ok(OldVersions { changed, deleted })
+    }
+
+    /// Commits a file over REST. Returns that commit, and one of the same upload with another chunk.
+    fn commit_by_hand(&self, name: &str) -> Result<[Value; 2]> {
+        let curl = Curl::new(self.cluster)?;
+        let plan = curl.init(&format!("/{BUCKET}/{name}"), 11)?;
+        let commit = |content: &[u8]| {
+            anyhow::Ok(
+                json!({"upload_id": plan["upload_id"], "chunks": [curl.send_chunk(&plan, 0, content)?]}),
+            )
+        };
+        let commits = [commit(b"balance=110")?, commit(b"balance=510")?];
+        curl.ok("POST", "/commit_upload", Some(&commits[0]))?;
+        Ok(commits)
+    }
+
+    /// Below level 12 a commit leaves no hash of its chunks, and one with other chunks was taken for its repetition.
+    fn repeat_commits(&self, [same, other]: &[Value; 2]) -> Result<()> {
+        let curl = Curl::new(self.cluster)?;
+        curl.ok("POST", "/commit_upload", Some(same))?;
+        curl.commit_refused(other, 409, "manifest_mismatch")
     }
 
     /// Everything is as the former release left it, for clients of both releases.

@@ -40,6 +40,14 @@ pub(crate) enum ChallengeOutcome {
     Obsolete,
 }
 
+/// What a node has shown of the end of its copy.
+pub enum ChunkEnd {
+    Verified(Bytes),
+    /// The copy is absent or damaged.
+    Lost,
+    Unanswered,
+}
+
 impl ReplicaManager {
     /// # Errors
     /// Only the metadata service's own.
@@ -73,7 +81,7 @@ impl ReplicaManager {
         Ok(ChallengeOutcome::Proved)
     }
 
-    /// The end of a node's copy, with the trailer. None if the node does not show bytes that belong to the chunk.
+    /// Reads the end of a node's copy, which has the trailer.
     ///
     /// # Errors
     /// Only the metadata service's own.
@@ -82,9 +90,13 @@ impl ReplicaManager {
         at: &NodeAt,
         key: ChunkKey,
         sealed_length: u64,
-    ) -> Result<Option<Bytes>, DfsError> {
+    ) -> Result<ChunkEnd, DfsError> {
         let total = group_count(sealed_length).max(1);
-        Ok(self.read_groups(at, key, sealed_length, total - 1..total).await?.ok())
+        Ok(match self.read_groups(at, key, sealed_length, total - 1..total).await? {
+            Ok(bytes) => ChunkEnd::Verified(bytes),
+            Err(ChallengeOutcome::Failed) => ChunkEnd::Lost,
+            Err(_) => ChunkEnd::Unanswered,
+        })
     }
 
     /// The verified bytes of these groups and of the chunk's tail, or why there are none.

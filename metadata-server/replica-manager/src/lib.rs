@@ -36,6 +36,7 @@ mod status;
 mod telemetry;
 mod workers;
 
+pub use challenge::ChunkEnd;
 pub use grants::{GrantFor, VerifiedReceipt};
 pub use listed_copies::Unconfirmed;
 pub use manager::ReplicaManager;

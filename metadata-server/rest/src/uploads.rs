@@ -183,7 +183,7 @@ fn placeholder(upload: &[u8], index: u32) -> bytes::Bytes {
 ///
 /// After a refused commit, the next one may name other chunks. In a file of more than 1,024 chunks, only those of the last
 /// page of 1,024 can change; otherwise the answer is `manifest_mismatch`, and you must begin a new upload. Below feature level 12,
-/// no chunk can change after a refusal, and the chunks of a commit that follows a successful one are not compared.
+/// no chunk can change after a refusal.
 ///
 /// The leader reads the end of each chunk, and refuses a `secret` that does not open it. It cannot tell for chunks of which no
 /// chunk server returns a replica within 2 seconds for each page. A wrong secret then makes an unreadable file.

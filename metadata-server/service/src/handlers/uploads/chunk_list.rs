@@ -4,10 +4,10 @@
 use chunk_format::page::{ChunkListHasher, PagesHasher, open_page};
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PAGES_PER_VERSION;
-use dfs_types::{DfsError, ErrorCode, Secret, UploadId, clear_list};
+use dfs_types::{DfsError, ErrorCode, FileId, Secret, UploadId, clear_list};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, UploadView};
-use metadata_core::rows::{self, pages::Pages};
+use metadata_core::rows::{self, manifests::Manifests, pages::Pages};
 
 use crate::pipeline::session::Session;
 use crate::raft::StateView;
@@ -113,6 +113,36 @@ impl Session {
         }
         let (view, key) = (view.clone(), key.clone());
         self.scan(move |_| digest_pages(&view, &key, id, pages)).await
+    }
+
+    /// Checks the repetition of a commit from below feature level 12, which left apply nothing to compare. The version is
+    /// compared instead, if it is still there.
+    pub(super) async fn must_repeat_version(
+        &self,
+        view: &StateView,
+        row: &UploadView,
+        totals: (u32, u64),
+        named: Option<[u8; 32]>,
+    ) -> Result<(), DfsError> {
+        let Some(result) = row.result.as_ref().filter(|_| row.chunk_list_hash.is_empty()) else {
+            return Ok(());
+        };
+        let version = query::system::version(view, FileId::from_slice(&result.file_id)?, result.version)?;
+        let Some(version) = version.filter(|version| version.seal_upload == row.id.as_bytes()[..]) else {
+            return Ok(());
+        };
+        let mut is_same = totals == (version.chunks, version.size);
+        if let (true, Some(named), Some(manifest)) = (is_same, named, rows::get::<Manifests>(view, &row.id)?)
+        {
+            let (key, view, id) = (self.version_key(view, &version)?.0, view.clone(), row.id);
+            is_same = self
+                .scan(move |_| digest_pages(&view, &key, id, manifest.pages))
+                .await?
+                .must_be(&named)
+                .is_ok();
+        }
+        let message = "the upload was committed with other chunks: begin a new upload to store these";
+        if is_same { Ok(()) } else { Err(DfsError::new(ErrorCode::ManifestMismatch, message)) }
     }
 
     /// Checks a page that apply took for a repetition. Apply has compared the chunks, but cannot open their secrets.

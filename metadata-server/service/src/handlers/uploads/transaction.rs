@@ -375,6 +375,7 @@ impl Session {
             }
             v1::CommitUpload { sealed_tags, edit, ..self.seal_commit(keys, digest, facts)? }
         } else {
+            self.must_repeat_version(view, row, (request.chunks, request.size), named).await?;
             // The upload has ended. Apply answers as it did the first time, or says that the upload has ended.
             v1::CommitUpload {
                 chunks: request.chunks,
