@@ -4,3 +4,4 @@ pub mod clock;
 pub mod images;
 pub mod needs;
 pub mod shim;
+pub(crate) mod tmpfs;

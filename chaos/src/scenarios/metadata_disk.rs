@@ -1,13 +1,12 @@
 //! A metadata server with a disk that other programs fill up. `small_disk.rs` fills one with metadata.
 
-use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions, Health};
+use crate::faults::tmpfs::Mount;
 use crate::ledger::Ledger;
 use crate::wait::until;
 
@@ -23,67 +22,7 @@ const MIB: u64 = 1 << 20;
 const DISK_BYTES: u64 = 256 * MIB;
 const RESERVE_BYTES: u64 = 80 * MIB;
 const BALLAST_BYTES: u64 = 48 * MIB;
-const PAGE_BYTES: u64 = 4096;
 const SOON: Duration = Duration::from_secs(20);
-
-/// Mounts a new file system over a folder and moves the content of the folder onto it.
-pub(super) struct Mount {
-    at: PathBuf,
-}
-
-impl Mount {
-    pub(super) fn over(at: &Path, bytes: u64) -> Result<Self> {
-        let aside = at.with_extension("aside");
-        std::fs::rename(at, &aside)?;
-        std::fs::create_dir(at)?;
-        let size = format!("size={bytes},mode=0700");
-        run(Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(at))
-            .context("this scenario mounts a small disk: run it as root")?;
-        let mount = Self { at: at.to_owned() };
-        run(Command::new("cp").arg("-a").arg(aside.join(".")).arg(at))?;
-        std::fs::remove_dir_all(aside)?;
-        Ok(mount)
-    }
-
-    fn filler(&self) -> PathBuf {
-        self.at.join("filler")
-    }
-
-    pub(super) fn free(&self) -> Result<u64> {
-        let stat = rustix::fs::statvfs(&self.at)?;
-        Ok(stat.f_bavail * stat.f_frsize)
-    }
-
-    /// Fills the disk up to the last `left` bytes.
-    pub(super) fn fill(&self, left: u64) -> Result<()> {
-        let file = std::fs::OpenOptions::new().create(true).append(true).open(self.filler())?;
-        let mut left = left;
-        loop {
-            let (at, more) = (file.metadata()?.len(), self.free()?.saturating_sub(left));
-            if more == 0 {
-                return Ok(());
-            }
-            match rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), at, more) {
-                // The server has taken a page of it meanwhile.
-                Err(rustix::io::Errno::NOSPC) => left += PAGE_BYTES,
-                outcome => return Ok(outcome?),
-            }
-        }
-    }
-}
-
-impl Drop for Mount {
-    fn drop(&mut self) {
-        // Lazily: the server may still be in there.
-        let _ = Command::new("umount").arg("-l").arg(&self.at).output();
-    }
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.output()?;
-    ensure!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-    Ok(())
-}
 
 fn metadata_disk_full(context: &Context) -> Result<()> {
     let options = ClusterOptions::default()

@@ -7,11 +7,11 @@ use dfs_client::{Client, Condition, DfsError, ErrorCode, PutOptions};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::runtime::Runtime;
 
-use super::metadata_disk::Mount;
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::content;
 use crate::faults::images::private_mounts;
+use crate::faults::tmpfs::Mount;
 use crate::scenario::Weight;
 use crate::wait::until;
 
