@@ -145,7 +145,7 @@ impl Uploader {
     async fn drawn_attempts(&self, round: u64) -> Result<usize> {
         let draw = |what: &str, bound| content::number(self.seed, &format!("{round} {what}"), bound);
         let upload = self.begin(&format!("file-{round}"), 1 + draw("chunks", 3) as usize).await?;
-        let only_rest = round % 2 == 0;
+        let only_rest = round.is_multiple_of(2);
         let (mut history, mut committed) = (Vec::new(), Vec::new());
         for step in 0..6 {
             let drawn = |side| Attempt::drawn(self.seed, &format!("{round} {step} {side}"), only_rest);

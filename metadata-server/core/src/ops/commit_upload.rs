@@ -218,7 +218,7 @@ mod tests {
 
     #[test]
     fn a_refused_commit_leaves_no_page_and_a_repetition_must_name_the_same_chunks() {
-        let (mut world, ann, bucket) = world();
+        let (mut world, ann, bucket) = World::at_level(features::RELEASE_0_12).and_nodes(&["a", "b", "c"], 3);
         let c = begin(&world, ann, &bucket, "a", 3);
         let upload = world.ok(ann, c).created_id;
         let (refused, right) = (with_page(&world, &upload, 1), with_page(&world, &upload, 2));
@@ -236,7 +236,7 @@ mod tests {
 
     #[test]
     fn the_last_page_is_not_taken_for_an_equal_one_that_came_first() {
-        let (mut world, ann, bucket) = world();
+        let (mut world, ann, bucket) = World::at_level(features::RELEASE_0_12).and_nodes(&["a", "b", "c"], 3);
         let upload = world.upload(ann, &bucket, "a", &[1], &["n1", "n2"]);
         let late = with_page(&world, &upload, 1);
         world.fails(ann, Kind::CommitUpload(late), ErrorCode::ManifestMismatch);
