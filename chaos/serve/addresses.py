@@ -97,7 +97,7 @@ def wrong_port():
         # A chunk server refused in gRPC's way, with 200, so `aws s3 mv` deleted its source.
         node = re.search(r"127\.0\.0\.1:\d+", dfsctl("node ls --output json").stdout)[0]
         for options in [(), SIGNED, ("-T", CA, *SIGNED), ("-T", CA, "-H", "content-type: application/grpc")]:
-            status, body = curl(f"https://{node}/users/a", *options)
+            status, body = curl(f"https://{node}/notes/a", *options)
             assert 400 <= status < 500 and "AWS_ENDPOINT_URL" in body, (options, status, body)
         # These are names of buckets too.
         for path in ["/users/a", "/files", "/health", "/api/x"]:
