@@ -71,7 +71,7 @@ The cluster is up. Lines to go on with:
   curl --cacert $(q "$(field ca)") -H "authorization: Bearer \$(cat $(q "$(field admin_key_file)"))" "https://$(field api)/files?prefix=/$bucket/"; echo
   curl --cacert $(q "$(field ca)") -H "authorization: Bearer \$(cat $(q "$(field admin_key_file)"))" "https://$(field web)/b/$bucket/dfsctl" | sha256sum
   $d share dfs://$bucket/dfsctl
-  $d add $(q "$here/README.md")
+  $d ipfs add $(q "$here/README.md")
   $d dev kill n1 --data-dir $(q "$data_dir") && $d cat dfs://$bucket/dfsctl | sha256sum
   make -C $(q "$here") stop
 
