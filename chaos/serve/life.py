@@ -1,0 +1,102 @@
+"""The scenario serve-life: a seed draws the life of one machine that runs the real `dfsctl serve`.
+
+Between puts, deletes and a `sync --watch`, a life meets slips (lifetime/slips.py). After each, an operator does only
+what the programs print (lifetime/operator.py). These rules must hold:
+
+1. An acknowledged file is *owed* while the machines' disks have a record of it, in a member or a backup, and its bytes.
+   An unplugged disk counts. Only the slip itself strikes a file off, so what the programs destroy afterwards is still
+   owed. A part of a disk with a flipped byte counts for nothing. When the operator is done, every owed file can be
+   read.
+2. The operator can agree to two costs. A command that changes the history may drop the files that were named to them,
+   and those put since the slip. A backup that they chose themselves owes only its own files. `end-recovery` excuses
+   nothing.
+3. If only a backup that the operator keeps has the record, the bytes must stay until they are asked whether one exists.
+   They then restore it, after garbage collection has had its time, and its files are owed again.
+4. The printed advice ends at a check without problems, unless no file is owed. Then each listed file can be read or is
+   named by fsck. No read gives wrong bytes, and a deleted file returns only if metadata went back in time.
+5. The sync never removes a content from its folder that no user has deleted or replaced, unless the server has it.
+6. What `serve` says about the death of a disk is tried at once, on copies (lifetime/promises.py).
+7. Another server's disk is never changed. Two of three machines go on without the first, whatever is restored there.
+
+A seed fixes the slips, but not the timing. Variables:
+
+    CHAOS_SEEDS     7, or 7,9, or 0..20. Default: the seeds of CI
+    CHAOS_MINUTES   new seeds for so long
+    CHAOS_JOBS      so many lives at once, each in its own namespaces
+
+A life that fails leaves its logs in the folder life-SEED.
+"""
+
+import itertools
+import os
+import random
+import shutil
+import subprocess
+import sys
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from helpers import DFSCTL
+
+CI_SEEDS = "1,2"
+LIMIT_SECONDS = 900
+
+
+def live(seed: int) -> None:
+    """As the first process of its namespaces."""
+    from lifetime.server import ROOT, SETTINGS
+    from lifetime.story import Life
+
+    os.environ.update(SETTINGS | ROOT)
+    sys.exit(" | ".join(Life(seed).broken_promises()) or None)
+
+
+def run_seed(seed: int) -> bool:
+    folder, script, began = Path(f"life-{seed}").absolute(), Path(__file__).absolute(), time.monotonic()
+    folder.mkdir()
+    variables = os.environ | {
+        "HOME": str(folder / "home"),
+        "PATH": f"{Path(DFSCTL).parent}:{os.environ['PATH']}",
+        "PYTHONPATH": f"{script.parent}:{os.environ['PYTHONPATH']}",
+    }
+    command = ["timeout", "-s", "KILL", str(LIMIT_SECONDS), "unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
+    command += [sys.executable, str(script), str(seed)]
+    done = subprocess.run(command, cwd=folder, env=variables, stderr=subprocess.PIPE, text=True)
+    if done.returncode == 0:
+        print(f"ok: seed {seed} ({time.monotonic() - began:.0f} s)", flush=True)
+        shutil.rmtree(folder)
+        return True
+    history = "; ".join(line[6:].strip() for line in (folder / "history.log").read_text().splitlines())
+    print(f"FAILED: seed {seed}: {history} => {done.stderr.strip() or 'the life does not end'}", flush=True)
+    return False
+
+
+def seeds() -> Iterator[int]:
+    if "CHAOS_MINUTES" in os.environ:
+        end = time.monotonic() + 60 * float(os.environ["CHAOS_MINUTES"])
+        yield from itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(random.randrange(10**9)))
+        return
+    for part in os.environ.get("CHAOS_SEEDS", CI_SEEDS).split(","):
+        first, _, end = part.partition("..")
+        yield from range(int(first), int(end or int(first) + 1))
+
+
+def main() -> None:
+    source, lock, jobs = seeds(), threading.Lock(), int(os.environ.get("CHAOS_JOBS", "1"))
+
+    def take() -> int | None:
+        with lock:
+            return next(source, None)
+
+    with ThreadPoolExecutor(jobs) as pool:
+        runs = [pool.submit(lambda: [run_seed(seed) for seed in iter(take, None)]) for _ in range(jobs)]
+    outcomes = [outcome for run in runs for outcome in run.result()]
+    print(f"{len(outcomes)} lives, {outcomes.count(False)} failed")
+    sys.exit(not all(outcomes))
+
+
+if __name__ == "__main__":
+    live(int(sys.argv[1])) if sys.argv[1:] else main()

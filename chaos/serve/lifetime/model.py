@@ -1,0 +1,75 @@
+"""What was acknowledged, and which disk or backup has what of it.
+
+Each content has a size of its own, from which its bytes follow. So a listing says which content a file has.
+"""
+
+import random
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+INLINE_BYTES = 16 << 10
+SYNCED = "synced/"
+
+
+class File(NamedTuple):
+    key: str
+    size: int
+
+    @property
+    def is_inline(self) -> bool:
+        return self.size <= INLINE_BYTES
+
+
+Files = frozenset[File]
+
+
+def content(size: int) -> bytes:
+    return random.Random(size).randbytes(size)
+
+
+def names(files: Iterable[File]) -> str:
+    keys = sorted(file.key for file in files)
+    return ", ".join(keys[:6]) + (f" and {len(keys) - 6} more" if len(keys) > 6 else "")
+
+
+@dataclass
+class Holdings:
+    """What a disk or a backup has for certain. It may have more."""
+
+    member: Files = frozenset()
+    backup: Files = frozenset()
+    chunks: Files = frozenset()
+
+
+def surviving(files: Iterable[File], media: list[Holdings]) -> set[File]:
+    """Those of which these media have a record, and the bytes."""
+    recorded = {file for file in files if any(file in one.member or file in one.backup for one in media)}
+    return {file for file in recorded if file.is_inline or any(file in one.chunks for one in media)}
+
+
+@dataclass
+class Ledger:
+    # What must be readable.
+    owed: set[File] = field(default_factory=set)
+    # What was acknowledged after a slip, and before the operator had dealt with it.
+    hasty: set[File] = field(default_factory=set)
+    # What was deleted or replaced, and must stay so unless the metadata goes back in time.
+    gone: set[File] = field(default_factory=set)
+    # Positions of the present history, each with the files that it had.
+    timeline: list[tuple[int, Files]] = field(default_factory=list)
+    contents: int = 0
+
+    def new_size(self, is_inline: bool) -> int:
+        self.contents += 1
+        return self.contents + (100 if is_inline else 40_000)
+
+    def ended(self, key: str, is_acknowledged: bool) -> None:
+        """A delete or an overwrite. One that has failed may have happened all the same."""
+        former = {file for file in self.owed if file.key == key}
+        self.owed -= former
+        if is_acknowledged:
+            self.gone |= former
+
+    def as_of(self, position: int) -> Files:
+        return next((files for seen, files in reversed(self.timeline) if seen <= position), frozenset())

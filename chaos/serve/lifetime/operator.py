@@ -1,0 +1,255 @@
+"""The operator, who has read no manual, and does what the programs print.
+
+They know what they have done with their own hands: which disks are unplugged, which are gone for good, and which
+backups they keep. From that they answer the conditions of steps truthfully. An unknown condition does not hold.
+"""
+
+import re
+import shlex
+import time
+from collections.abc import Callable
+from contextlib import nullcontext
+from pathlib import Path
+
+from .journal import DeadEnd, attempt, note, one_line, within
+from .model import SYNCED
+from .server import BUCKET
+from .world import Json, World
+
+# How long nothing may change before the operator gives up.
+PATIENCE = 50
+# How long a finding may stay before they act on it, and again after that.
+HESITATION, REPETITION = 2, 12
+MAX_COMMANDS = 30
+# Commands that go on from other metadata than that which has taken the latest writes.
+CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
+
+
+class NewerBackup(Exception):
+    """The operator is asked whether there is one, and there is."""
+
+
+def quoted_commands(text: str) -> list[str]:
+    """Without those that have a placeholder, and without the mere name of `serve`."""
+    found = re.findall(r"`(dfsctl [^`]+)`", text)
+    return [line for line in found if line != "dfsctl serve" and not re.search(r"\b[A-Z]{3,}\b|\.\.\.", line)]
+
+
+def command_lines(text: str) -> list[str]:
+    return re.findall(r"^\s+((?:dfsctl|mv|rm|cp|mkdir) .+)$", text, re.MULTILINE)
+
+
+class Operator:
+    def __init__(self, world: World) -> None:
+        self.world = world
+        self.after_reading: Callable[[], None] = lambda: None
+        self.knows_newer_backup: Callable[[], bool] = lambda: False
+        self.forget()
+
+    def forget(self) -> None:
+        """The trouble is over."""
+        self.has_lost_a_disk = False
+        self.has_changed_history = False
+        # What the programs said of the cost of such changes.
+        self.told = ""
+        self.commands = 0
+        self.once_nothing_is_newer: list[str] = []
+        self.due: dict[str, float] = {}
+
+    def run(self, line: str) -> tuple[int, str]:
+        self.commands += 1
+        if self.commands > MAX_COMMANDS:
+            raise DeadEnd(f"the advice goes in a circle, with `{line}`")
+        done = attempt("sh", "-c", line)
+        note(f"operator: {line.replace(f'{Path.cwd()}/', '')} -> {done.returncode}")
+        if done.returncode == 0 and any(word in line for word in CHANGES_OF_HISTORY):
+            self.has_changed_history = True
+            self.told += done.stdout + done.stderr
+        return done.returncode, done.stdout + done.stderr
+
+    def is_time_for(self, what: str, hesitation: float = HESITATION) -> bool:
+        if time.monotonic() < self.due.setdefault(what, time.monotonic() + hesitation):
+            return False
+        self.due[what] = time.monotonic() + REPETITION
+        return True
+
+    def mount_disks(self) -> bool:
+        pulled = sorted(self.world.bays.pulled)
+        for bay in pulled:
+            note(f"operator: mounts {bay}")
+            self.world.bays.mount(bay)
+        return bool(pulled)
+
+    def start(self) -> None:
+        """Until `serve` says that it is ready."""
+        world, server = self.world, self.world.server
+        for _ in range(6):
+            if not server.runs():
+                server.stop()
+                server.start(*world.bays.paths(), *world.options)
+            if not within(PATIENCE + 20, self.watch_start, pause=0.02):
+                raise DeadEnd(f"serve does not get ready: {one_line(server.said())}")
+            if server.is_ready():
+                return self.after_reading()
+            note(f"serve ends: {one_line(server.said(), 200)}")
+            self.answer_refusal(server.said())
+        raise DeadEnd(f"serve ends again and again: {one_line(server.said())}")
+
+    def watch_start(self) -> bool:
+        server = self.world.server
+        if server.is_ready() or not server.runs():
+            return True
+        said = server.said()
+        if "is missing" in said and self.world.bays.pulled and self.is_time_for("mount"):
+            self.mount_disks()
+        elif "`dfsctl cluster recover`" in said and self.is_time_for("recover", 0):
+            self.look_for_quorum()
+        return False
+
+    def look_for_quorum(self) -> None:
+        if self.mount_disks():
+            return
+        _, said = self.run("dfsctl cluster recover")
+        if (advice := re.search(r"dfsctl cluster recover --lost [\w,-]+", said)) and self.holds("disk_lost"):
+            self.told += said
+            self.run(advice[0])
+
+    def answer_refusal(self, said: str) -> None:
+        said = said[said.rfind("\ndfsctl: ") + 1 :]
+        if self.mount_disks():
+            return
+        if lines := command_lines(said):
+            return self.follow(lines)
+        if backup := re.search(r"`--restore ([^`]+)`", said):
+            if backup[1] != "BACKUP":
+                return self.restore(shlex.split(backup[1]))
+            if self.world.backups:
+                return self.restore(self.world.backups[-1].source)
+        raise DeadEnd(f"serve ends, and names no way on: {one_line(said)}")
+
+    def follow(self, lines: list[str]) -> None:
+        """Up to the start, which comes next anyway."""
+        for line in lines:
+            if line.startswith("dfsctl serve") and "--restore" not in line:
+                return
+            code, said = self.run(line)
+            if code != 0:
+                raise DeadEnd(f"the printed command `{line}` fails: {one_line(said)}")
+            if "--restore" in line:
+                return self.note_next_steps(said)
+
+    def try_restore(self, source: list[str]) -> tuple[bool, str]:
+        words = [*map(str, self.world.bays.paths()), *self.world.options, "--restore", *source]
+        with self.world.offsite.running() if source[0].startswith("s3://") else nullcontext():
+            _, said = self.run(f"dfsctl serve {shlex.join(words)}")
+        if is_done := "The metadata is as it was at" in said:
+            self.has_changed_history = True
+            self.note_next_steps(said)
+        return is_done, said
+
+    def restore(self, source: list[str]) -> None:
+        """They want this backup, so they move aside what the refusals name."""
+        while not (outcome := self.try_restore(source))[0]:
+            folder = re.search(r"(/\S+) has metadata", outcome[1])
+            if not folder or "rename" not in outcome[1]:
+                raise DeadEnd(f"the restore fails: {one_line(outcome[1])}")
+            self.run(f"mv {folder[1]} {folder[1]}.aside-{time.monotonic_ns()}")
+
+    def note_next_steps(self, said: str) -> None:
+        self.once_nothing_is_newer = [line for line in command_lines(said) if not line.startswith("dfsctl serve")]
+
+    def settle(self) -> None:
+        """Until the check has no problem, twice in a row."""
+        world, last, deadline, quiet = self.world, None, 0.0, 0
+        while quiet < 2:
+            if not world.is_machine_lost and not world.server.is_ready():
+                self.start()
+            self.after_reading()
+            check = world.ask("cluster check")
+            problems = check.get("problems")
+            state = problems and sorted(problem["message"] for problem in problems)
+            if (codes := problems and sorted(problem["code"] for problem in problems)) != last or not deadline:
+                note(f"check: {'no response' if problems is None else ', '.join(codes) or 'healthy'}")
+                last, deadline = codes, time.monotonic() + PATIENCE
+            if time.monotonic() > deadline:
+                raise DeadEnd(f"the check stays at: {state or 'no response'}")
+            quiet = quiet + 1 if problems == [] and not self.mount_disks() else 0
+            if problems is None and self.is_time_for("recover") and not self.free_space(world.last_error):
+                self.look_for_quorum()
+            for problem in problems or []:
+                if self.is_time_for(problem["code"] + str([step["targets"] for step in problem["steps"]])):
+                    self.take_steps(problem)
+                    break
+            time.sleep(0.4)
+
+    def take_steps(self, finding: Json) -> None:
+        for step in finding["steps"]:
+            if step["action"] in ("start_server", "mount_disk") and self.mount_disks():
+                return
+            if not self.holds(step["condition"]):
+                continue
+            if step["action"] in ("recover", "give_up_member"):
+                self.told += finding["message"]
+            self.take(step)
+
+    def take(self, step: Json) -> None:
+        action, text = step["action"], step["text"]
+        if self.free_space(action + text):
+            return
+        if action == "delete_lost_files":
+            self.delete_lost_files()
+        elif action == "restart_server":
+            note("operator: restarts serve")
+            self.world.server.stop()
+            self.start()
+        elif action == "end_recovery" and self.once_nothing_is_newer:
+            while self.once_nothing_is_newer:
+                line = self.once_nothing_is_newer.pop(0)
+                with self.world.offsite.running() if "s3://" in line else nullcontext():
+                    self.run(line)
+        else:
+            for line in quoted_commands(text):
+                self.run(line)
+
+    def free_space(self, said: str) -> bool:
+        if not re.search("space|add_disk", said) or not any([disk.free() for disk in self.world.bays.disks.values()]):
+            return False
+        note("operator: frees space")
+        return True
+
+    def holds(self, condition: str | None) -> bool:
+        are_all_mounted = not self.world.bays.pulled
+        match condition:
+            case None | "" | "own_server":
+                return True
+            case "disk_lost" | "disk_failing" | "loss_accepted":
+                # A server that is merely slow to start gets its time.
+                return are_all_mounted and self.has_lost_a_disk and self.has_waited(condition)
+            case "right_disk":
+                return are_all_mounted
+            case "nothing_newer":
+                if self.knows_newer_backup():
+                    raise NewerBackup
+                return not self.mount_disks()
+        return False
+
+    def has_waited(self, what: str) -> bool:
+        return time.monotonic() >= self.due.setdefault(what, time.monotonic() + HESITATION)
+
+    def delete_lost_files(self) -> None:
+        """They never delete a file that the model says can be had."""
+        world = self.world
+        owed, listed = {file.key for file in world.ledger.owed}, world.client.listing() or frozenset()
+        for key, version in lost_versions(world):
+            is_current = world.ask(f"stat dfs://{BUCKET}/{key}").get("version") == version
+            if is_current and key in owed:
+                continue
+            if key.startswith(SYNCED):
+                world.watcher.release({file for file in {*listed, *world.watcher.local()} if file.key == key})
+            self.commands -= 1
+            self.run(f"dfsctl rm --version {version} dfs://{BUCKET}/{key}")
+
+
+def lost_versions(world: World) -> set[tuple[str, int]]:
+    lacking = world.ask("cluster fsck").get("files", [])
+    return {(one["path"].split(f"/{BUCKET}/", 1)[1], one["version"]) for one in lacking if one["present"] == 0}
