@@ -19,7 +19,7 @@ from .world import Json, World
 # How long nothing may change before the operator gives up.
 PATIENCE = 50
 # How long a finding may stay before they act on it, and again after that.
-HESITATION, REPETITION = 2, 12
+HESITATION, REPETITION = 2, 6
 MAX_COMMANDS = 30
 # Commands that go on from other metadata than that which has taken the latest writes.
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
@@ -83,6 +83,7 @@ class Operator:
     def start(self) -> None:
         """Until `serve` says that it is ready."""
         world, server = self.world, self.world.server
+        self.has_waited()
         for _ in range(6):
             if not server.runs():
                 server.stop()
@@ -113,6 +114,17 @@ class Operator:
         if (advice := re.search(r"dfsctl cluster recover --lost [\w,-]+", said)) and self.holds("disk_lost"):
             self.told += said
             self.run(advice[0])
+        elif "or restore a backup" in said and self.holds("disk_lost") and (backup := self.newest_backup()):
+            self.world.server.stop()
+            self.restore(backup)
+            self.world.server.start(*self.world.bays.paths(), *self.world.options)
+
+    def newest_backup(self) -> list[str]:
+        """The greeting has named the one on a disk."""
+        bays = self.world.bays
+        known = [([f"{bays.path(bay)}/metadata/backup"], d.has) for bay, d in bays.disks.items() if d.known_backup]
+        known += [(backup.source, backup.has) for backup in self.world.backups]
+        return max(known, key=lambda one: len(one[1].backup & self.world.ledger.owed))[0] if known else []
 
     def answer_refusal(self, said: str) -> None:
         said = said[said.rfind("\ndfsctl: ") + 1 :]
@@ -123,8 +135,8 @@ class Operator:
         if backup := re.search(r"`--restore ([^`]+)`", said):
             if backup[1] != "BACKUP":
                 return self.restore(shlex.split(backup[1]))
-            if self.world.backups:
-                return self.restore(self.world.backups[-1].source)
+            if source := self.newest_backup():
+                return self.restore(source)
         raise DeadEnd(f"serve ends, and names no way on: {one_line(said)}")
 
     def follow(self, lines: list[str]) -> None:
@@ -161,6 +173,7 @@ class Operator:
     def settle(self) -> None:
         """Until the check has no problem, twice in a row."""
         world, last, deadline, quiet = self.world, None, 0.0, 0
+        self.has_waited()
         while quiet < 2:
             if not world.is_machine_lost and not world.server.is_ready():
                 self.start()
@@ -224,7 +237,7 @@ class Operator:
                 return True
             case "disk_lost" | "disk_failing" | "loss_accepted":
                 # A server that is merely slow to start gets its time.
-                return are_all_mounted and self.has_lost_a_disk and self.has_waited(condition)
+                return are_all_mounted and self.has_lost_a_disk and self.has_waited()
             case "right_disk":
                 return are_all_mounted
             case "nothing_newer":
@@ -233,8 +246,9 @@ class Operator:
                 return not self.mount_disks()
         return False
 
-    def has_waited(self, what: str) -> bool:
-        return time.monotonic() >= self.due.setdefault(what, time.monotonic() + HESITATION)
+    def has_waited(self) -> bool:
+        """The first call starts the wait."""
+        return time.monotonic() >= self.due.setdefault("trouble", time.monotonic()) + 2 * HESITATION
 
     def delete_lost_files(self) -> None:
         """They never delete a file that the model says can be had."""

@@ -20,16 +20,22 @@ for unit; do
   case $1:$unit in enable:dfs-*.timer) ;; enable:dfs-*)
     name=${unit#dfs-}; name=${name%.service}
     mkdir "/run/$name" 2>/dev/null || continue
-    while :; do "${name%@*}" --config "/etc/dfs/$(echo "$name" | tr @ -).toml"; sleep 1; done >>"$HOME/log" 2>&1 &
+    while :; do
+      setpriv --reuid 990 --regid 990 --clear-groups \
+        "/usr/local/bin/${name%@*}" --config "/etc/dfs/$(echo "$name" | tr @ -).toml"
+      sleep 1
+    done >>"$HOME/log" 2>&1 &
   esac
 done
 [ "$1" != show ] || echo active
 """
-BOOT = """
+BOOT = r"""
+mount --bind "$(dirname "$DFSCTL")" /usr/local/bin
 for folder in /etc /var/lib /run /mnt; do mount -t tmpfs -o mode=755 none $folder; done
-mkdir -p /mnt/disk1 /etc/systemd/system /run/dfs-sockets; chmod 700 /run/dfs-sockets
+printf 'root:x:0:0::/:/bin/sh\ndfs:x:990:990::/:/bin/sh\n' >/etc/passwd
+mkdir -p /mnt/disk1 /etc/systemd/system /var/lib/dfs
+install -d -m 700 -o 990 -g 990 /run/dfs-sockets /var/lib/dfs/metadata-server
 mount -t tmpfs -o size=400M,mode=755 none /mnt/disk1
-printf 'root:x:0:0::/:/bin/sh\\ndfs:x:0:0::/:/bin/sh\\n' >/etc/passwd
 ip link set lo up; echo booted; exec sleep infinity
 """
 
