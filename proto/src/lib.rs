@@ -24,6 +24,7 @@ mod gateway_state;
 pub mod get;
 #[cfg(feature = "grpc")]
 pub mod give;
+pub mod history;
 mod import;
 pub mod join;
 mod member_state;

@@ -1,4 +1,4 @@
-//! A chunk server wrote its file `POSITION` with every heartbeat, because ticks move the log on in an idle cluster too.
+//! A chunk server noted the cluster's position with every heartbeat, because ticks move the log on in an idle cluster too.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,8 +39,8 @@ fn idle_disk(context: &Context) -> Result<()> {
         anyhow::Ok(Position(status["position"].as_u64().context("a position")?).log_index())
     };
     let noted = || {
-        let text = std::fs::read_to_string(disk.join("POSITION"))?;
-        anyhow::Ok(Position(text.trim().parse()?).log_index())
+        let text = std::fs::read_to_string(disk.join("HISTORY"))?;
+        anyhow::Ok(text.split(' ').next().unwrap_or_default().parse::<u64>()?)
     };
     cluster.dfsctl(["bucket", "create", "idle", "--copies=1"])?;
     put(100_000)?;

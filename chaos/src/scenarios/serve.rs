@@ -41,6 +41,46 @@ pub const RESTORE: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const HISTORIES: Scenario = Scenario {
+    name: "serve-histories",
+    about: "A disk is put back, returns after a restore, or a backup from before the growth is restored beside healthy machines. No \
+            chunk is deleted, and the printed remedies bring the newer files back.",
+    run: |_| run_script("histories.py"),
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+pub const LIFE: Scenario = Scenario {
+    name: "serve-life",
+    about: "A seeded life of one machine, full of slips. Its operator does only what the programs print. No acknowledged file is \
+            lost, and every printed promise is true.",
+    run: |_| run_script("life.py"),
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+pub const PROMISES: Scenario = Scenario {
+    name: "serve-promises",
+    about: "What serve, cluster check and node replace --if-redundant say about the loss of a disk is true when they say it, after \
+            disks are added, removed or stopped.",
+    run: |_| run_script("promises.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const REVOCATIONS: Scenario = Scenario {
+    name: "serve-revocations",
+    about: "Access can be revoked while a rollback keeps the cluster from taking writes, and stays revoked whichever side is kept.",
+    run: |_| run_script("revocations.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const SYNC_ROLLBACK: Scenario = Scenario {
+    name: "serve-sync-rollback",
+    about: "The metadata goes back in time under every kind of sync, unnoticed and suspected. No folder loses a last copy.",
+    run: |_| run_script("sync_rollback.py"),
+    ..Scenario::DEFAULT
+};
+
 pub const IP_FAMILIES: Scenario = Scenario {
     name: "ip-families",
     about: "Servers that listen on [::] work over IPv4 and IPv6, also where IPv6 is off or not in the kernel.",
@@ -69,7 +109,7 @@ fn run_script(script: &str) -> Result<()> {
         .arg(chaos.join("serve").join(script))
         .env_clear()
         .envs(
-            ["PATH", "CHAOS_CASES", "DFS_TEST_RUN"]
+            ["PATH", "CHAOS_CASES", "CHAOS_SEEDS", "CHAOS_MINUTES", "CHAOS_JOBS", "DFS_TEST_RUN"]
                 .into_iter()
                 .filter_map(|name| Some((name, std::env::var_os(name)?))),
         )

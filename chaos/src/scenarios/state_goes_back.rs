@@ -147,6 +147,16 @@ fn run(cluster: &Cluster, seed: u64, (mover, way, nodes): Case) -> Result<()> {
         let (first, added): (Vec<_>, Vec<_>) =
             running.iter().cloned().partition(|node| FIRST_NODES.contains(&node.as_str()));
         [first, added].iter().filter(|ids| !ids.is_empty()).try_for_each(|ids| cluster.start_all(ids))?;
+        // The operator was not told what they keep, so they keep it until the command is given again.
+        let mut kept = 0;
+        until("the nodes to give their newer chunks up", PATIENCE, || {
+            let again = cluster.command(["cluster", "end-recovery", "--output=json"]).output()?;
+            kept += serde_json::from_slice::<serde_json::Value>(&again.stdout)?["kept_copies"]
+                .as_u64()
+                .unwrap_or(0);
+            ensure!(kept >= later.values().sum::<usize>() as u64, "{again:?}");
+            Ok(())
+        })?;
     }
     until("the chunks of the lost time to be collected", PATIENCE, || {
         ensure!(disks::copies(cluster, dead)?.keys().all(|chunk| !later.contains_key(chunk)));
@@ -203,10 +213,14 @@ fn roll_back_all(cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl(["bucket", "set", "kept", "--copies=1"])?;
     settled(cluster, (FILES, 1), &[])?;
 
-    let file = cluster.process("n1")?.data_dir.join("POSITION");
+    let folder = cluster.process("n1")?.data_dir;
     for is_ahead in [true, false] {
         cluster.stop_process("n1")?;
-        if is_ahead { std::fs::write(&file, u64::MAX.to_string()) } else { std::fs::remove_file(&file) }?;
+        match is_ahead {
+            // As release 1.0.0-rc.1 notes it.
+            true => std::fs::write(folder.join("POSITION"), u64::MAX.to_string()),
+            false => std::fs::remove_file(folder.join("HISTORY")),
+        }?;
         cluster.start_process("n1")?;
         // A new leader knows it only when the node has registered again.
         until("the finding to follow the node", PATIENCE, || {

@@ -15,6 +15,7 @@ pub(super) async fn delete(
     data.node.check_incarnation(&request.incarnation)?;
     check_count(request.tickets.len())?;
     let tickets = request.tickets.iter().map(read).collect::<Result<Vec<_>, _>>()?;
+    data.node.check_history(request.history)?;
     data.node.enter_term(request.term)?;
     let store = data.node.store()?;
     let outcomes = each(tickets, ORDER_CONCURRENCY, |(key, position)| {

@@ -38,6 +38,13 @@ impl ClusterClock {
         }
     }
 
+    /// The next answer is taken, whatever its position.
+    pub fn forget_position(&self) {
+        if let Some(reading) = self.reading.lock().expect("no panic while the clock is held").as_mut() {
+            reading.position = Position::ZERO;
+        }
+    }
+
     /// Cluster milliseconds now; nothing before the first answer.
     pub fn now_ms(&self) -> Option<u64> {
         let reading = (*self.reading.lock().expect("no panic while the clock is held"))?;

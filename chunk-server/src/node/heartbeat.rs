@@ -19,11 +19,12 @@ use tokio_util::task::{AbortOnDropHandle, TaskTracker};
 use transport::Tls;
 
 use super::Node;
+use super::following::{Following, OUTLIVED};
+use super::history_file::HistoryFile;
 use super::identity::DataDir;
 use super::metadata_servers::{self, MetadataServers};
 use super::note_writer::NoteWriter;
 use super::scrub_state::ScrubStatus;
-use super::seen_position::SeenPosition;
 use super::stall_monitor::StallMonitor;
 use super::workers::NodeWorkers;
 use super::{disk_state, revoked};
@@ -56,7 +57,7 @@ pub struct Membership {
     pub pool: BlockingPool,
     pub health: Health,
     pub scrub: ScrubStatus,
-    pub seen: SeenPosition,
+    pub history_file: HistoryFile,
     /// The notes that are being written into the data directory.
     pub note_writes: TaskTracker,
     pub workers: NodeWorkers,
@@ -87,6 +88,7 @@ pub struct Heartbeats {
     founding: Option<RealmId>,
     /// What the last heartbeats said about the founding of the cluster.
     heard_founding: Option<RealmId>,
+    following: Following,
     notes: NoteWriter,
     backing: Option<device::Backing>,
     usage: Usage,
@@ -111,6 +113,7 @@ impl Heartbeats {
                 membership.pool.clone(),
                 membership.note_writes.clone(),
             ),
+            following: Following::new(membership.node.clone(), membership.history_file.clone()),
             stall_monitor: StallMonitor::new(membership.node.stalls.clone(), &path),
             membership,
             failures_in_a_row: 0,
@@ -143,6 +146,9 @@ impl Heartbeats {
             Some(_) => self.heartbeat(&address).await,
             None => self.register(&address).await,
         };
+        if let Err(error) = &result {
+            self.following.call_failed(error.reason() == OUTLIVED, self.membership.metadata.count());
+        }
         match result {
             Ok(wait) => {
                 self.failures_in_a_row = 0;
@@ -257,7 +263,9 @@ impl Heartbeats {
             cluster_id: self.joined.map(ClusterId::to_vec).unwrap_or_default().into(),
             founding_id: self.founding.map(RealmId::to_vec).unwrap_or_default().into(),
             empty_directory: None,
-            seen_position: self.membership.seen.highest().0,
+            seen_position: self.following.highest_position().0,
+            histories: self.founding.map(|_| self.following.histories()).unwrap_or_default(),
+            seeks_history: self.following.seeks(self.membership.metadata.count()),
             seen_term: node.term(),
         };
         let mut client = peers.cluster(address)?;
@@ -296,12 +304,14 @@ impl Heartbeats {
         if let Some(founding) = founding {
             self.note_founding(founding).await;
         }
+        let must_repeat =
+            self.following.registered(answer.history, &answer.lost, self.founding.is_some()).await;
         self.learn_revoked(answer.revoked).await?;
 
         let node = &self.membership.node;
         node.learn(asked_at, answer.cluster_time_ms, answer.epoch_floor, Position(answer.position));
         node.registered(NodeKeys::derive(&secret));
-        self.registered = Some(capacity);
+        self.registered = (!must_repeat).then_some(capacity);
         tracing::info!(address, incarnation = %node.incarnation, "registered");
         // The leader does not know the room on our disk before the first heartbeat.
         Ok(Duration::ZERO)
@@ -338,12 +348,12 @@ impl Heartbeats {
         let asked_at = node.asking();
         let answer = peers.answer(address, client.heartbeat(request));
         let answer = within(deadline(), "the heartbeat", answer).await?;
-        node.learn(asked_at, answer.cluster_time_ms, answer.epoch_floor, Position(answer.position));
-        if answer.register_again {
+        if answer.register_again || !self.following.heard(answer.history, Position(answer.position)) {
             tracing::info!(address, "the leader asks for a new registration");
             self.registered = None;
             return Ok(Duration::ZERO);
         }
+        node.learn(asked_at, answer.cluster_time_ms, answer.epoch_floor, Position(answer.position));
         node.faults.reported(&faults);
         node.refusals.reported(&refusals);
         if let Some(peer) = answer.probe.as_ref().and_then(|peer| PeerNode::parse(Some(peer)).ok())
@@ -361,8 +371,8 @@ impl Heartbeats {
             self.note_founding(founding).await;
         }
         // A cluster without a bucket may be made again, with positions of its own.
-        if !answer.founding_id.is_empty() {
-            self.membership.seen.raise(Position(answer.position), Position(answer.idle_since)).await;
+        if self.founding.is_some() {
+            self.following.note(Position(answer.idle_since)).await;
         }
         if let Some(redundancy) = &answer.redundancy {
             telemetry::redundancy(redundancy);
@@ -394,7 +404,8 @@ impl Heartbeats {
     }
 
     /// Takes over where the metadata servers are, if that has changed.
-    async fn learn_members(&mut self, members: Vec<String>) {
+    async fn learn_members(&mut self, mut members: Vec<String>) {
+        self.following.add_lost_addresses(&mut members);
         let Some(members) = self.membership.metadata.learn(members) else { return };
         tracing::info!(?members, "these are the metadata servers now");
         let note = move |dir: &mut DataDir| metadata_servers::note(dir, &members);

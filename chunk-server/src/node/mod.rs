@@ -5,14 +5,16 @@ pub mod clock;
 mod disk_state;
 pub mod domain;
 pub mod faults;
+mod following;
 pub mod heartbeat;
+mod histories;
+pub(crate) mod history_file;
 pub mod identity;
 pub mod metadata_servers;
 mod note_writer;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
-pub(crate) mod seen_position;
 mod stall_monitor;
 pub mod workers;
 
@@ -21,7 +23,7 @@ use std::sync::{Arc, RwLock};
 
 use chunk_format::grant::NodeKeys;
 use chunk_format::receipt::Receipt;
-use dfs_proto::v1::DiskState;
+use dfs_proto::v1::{DiskState, HistoryMark};
 use dfs_types::{
     ChunkId, Clock, ClusterId, DfsError, ErrorCode, Incarnation, MonotonicMillis, NodeId, Position, RealmId,
 };
@@ -45,6 +47,9 @@ pub struct Node {
     keys: RwLock<Option<Arc<NodeKeys>>>,
     epoch_floor: AtomicU64,
     term: AtomicU64,
+    deletes: RwLock<Deletes>,
+    /// A receipt was signed since the heartbeat worker last asked.
+    has_signed: AtomicBool,
     draining: AtomicBool,
     /// What the last write probe found. Probes are made only while the store is stopped.
     probed: RwLock<DiskState>,
@@ -54,6 +59,14 @@ pub struct Node {
     was_used: AtomicBool,
     /// None while the index is opened or rebuilt.
     store: RwLock<Option<Arc<dyn ChunkStore>>>,
+}
+
+/// Whose orders to delete the node takes (`histories.rs`).
+#[derive(Clone, Copy)]
+enum Deletes {
+    /// None: a leader that does not name its history.
+    OfLeader(Option<HistoryMark>),
+    Refused,
 }
 
 impl Node {
@@ -69,6 +82,8 @@ impl Node {
             keys: RwLock::new(None),
             epoch_floor: AtomicU64::new(0),
             term: AtomicU64::new(0),
+            deletes: RwLock::new(Deletes::OfLeader(None)),
+            has_signed: AtomicBool::new(false),
             draining: AtomicBool::new(false),
             probed: RwLock::new(DiskState::Ok),
             streams: AtomicU32::new(0),
@@ -170,6 +185,32 @@ impl Node {
         Position(self.epoch_floor.load(Ordering::Relaxed))
     }
 
+    /// Positions and terms of one history mean nothing in another.
+    fn leave_history(&self) {
+        self.clock.forget_position();
+        self.epoch_floor.store(0, Ordering::Relaxed);
+        self.term.store(0, Ordering::Release);
+    }
+
+    fn take_deletes(&self, deletes: Deletes) {
+        *self.deletes.write().expect("no panic while the history is held") = deletes;
+    }
+
+    /// # Errors
+    /// Unless the sender of an order to delete has all that this node has heard of.
+    pub fn check_history(&self, sender: Option<HistoryMark>) -> Result<(), DfsError> {
+        let why = match *self.deletes.read().expect("no panic while the history is held") {
+            Deletes::Refused => "keeps chunks of a history that the leader lacks",
+            Deletes::OfLeader(own)
+                if sender.is_some_and(|sender| own.is_none_or(|own| !own.has_author_of(&sender))) =>
+            {
+                "has not registered with this leader"
+            }
+            Deletes::OfLeader(_) => return Ok(()),
+        };
+        Err(DfsError::new(ErrorCode::Unavailable, format!("node {} {why}, and deletes nothing", self.id)))
+    }
+
     /// The highest term of an order since this server started.
     pub fn term(&self) -> u64 {
         self.term.load(Ordering::Acquire)
@@ -212,6 +253,7 @@ impl Node {
         chunk: ChunkId,
         sealed_length: u64,
     ) -> Result<Vec<u8>, DfsError> {
+        self.has_signed.store(true, Ordering::Relaxed);
         let receipt = Receipt {
             cluster: self.cluster,
             realm,

@@ -35,7 +35,12 @@ pub fn copy_of(chunk: &SealedChunk, epoch: u64, sources: Vec<ForwardTo>) -> Copy
 fn delete_of(node: &TestNode, chunk: &SealedChunk, position: u64) -> DeleteChunksRequest {
     let ticket =
         DeleteTicket { realm_id: REALM.to_vec().into(), chunk_id: chunk.id.to_vec().into(), position };
-    DeleteChunksRequest { incarnation: node.incarnation.to_vec().into(), tickets: vec![ticket], term: 3 }
+    DeleteChunksRequest {
+        incarnation: node.incarnation.to_vec().into(),
+        tickets: vec![ticket],
+        term: 3,
+        history: None,
+    }
 }
 
 fn probe_of(node: &TestNode, chunks: &[&SealedChunk], verify: bool) -> ProbeRequest {

@@ -155,6 +155,7 @@ async fn the_socket_takes_no_order_and_knows_no_certificate() {
         incarnation: node.incarnation.to_vec().into(),
         tickets: vec![ticket],
         term: 99,
+        history: None,
     };
 
     let (_, as_leader) = dial(cluster.tls(Role::MetadataServer, "m1"), dir.path(), &node);

@@ -173,6 +173,8 @@ impl Cluster for FakeMetadata {
             position: 1 << 16,
             // There was no bucket yet.
             founding_id: Default::default(),
+            history: None,
+            lost: Vec::new(),
             revoked,
         }))
     }
@@ -208,6 +210,7 @@ impl Cluster for FakeMetadata {
             founding_id: vec![0xf0; 16].into(),
             probe: None,
             idle_since: 0,
+            history: None,
         }))
     }
 }

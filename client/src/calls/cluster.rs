@@ -251,7 +251,32 @@ impl Client {
     /// Admin: ends the recovery at `position` (`status().recovery`). From then on the cluster deletes chunks again that
     /// no file uses. It fails with `unavailable` until the nodes that are up are counted (`status().recovery_progress`).
     pub async fn end_recovery(&self, position: u64) -> Result<v1::CommitPosition> {
-        let build = |mutation| v1::EndRecoveryRequest { mutation: Some(mutation), position };
+        let build =
+            |mutation| v1::EndRecoveryRequest { mutation: Some(mutation), position, ..Default::default() };
+        self.change(build).await
+    }
+
+    /// The same, for an operator who was told what these of `status().ahead` keep. Other nodes go on keeping their chunks. With
+    /// `position` 0 no recovery is open, and the nodes have missed the end of one.
+    pub async fn end_recovery_on(&self, position: u64, nodes: &[String]) -> Result<v1::CommitPosition> {
+        let told = Some(v1::ToldNodes { node_ids: nodes.to_vec() });
+        let build = |mutation| v1::EndRecoveryRequest {
+            mutation: Some(mutation),
+            position,
+            told: told.clone(),
+            open_first: false,
+        };
+        self.change(build).await
+    }
+
+    /// Admin: has a recovery open if any chunk server shows a rollback (`status().nodes_ahead`). By itself the cluster waits for half
+    /// of them.
+    pub async fn open_recovery(&self) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::EndRecoveryRequest {
+            mutation: Some(mutation),
+            open_first: true,
+            ..Default::default()
+        };
         self.change(build).await
     }
 

@@ -14,28 +14,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
             "`dfsctl explain inconsistent` says what to do",
         ));
     }
-    for name in &status.nodes_ahead {
-        let message =
-            format!("chunk server {name} has heard of a later state of the metadata than the cluster has");
-        let remedy = [
-            Step::manual(
-                "start all metadata servers and chunk servers, and keep their disks: a recovery opens if they show a rollback",
-            ),
-            Step::manual(format!(
-                "stop {name}, rename the file POSITION in its data directory, and start it"
-            ))
-            .only_if(crate::Condition::NoRollback),
-        ];
-        found.push(Finding::problem("node_ahead", message, remedy).about(name));
-    }
-    if status.recovery.is_some() {
-        let message = "a recovery is open, and chunk servers keep what no file refers to";
-        found.push(Finding::problem(
-            "recovery_open",
-            message,
-            [Step::manual("check the files with `dfsctl cluster fsck`"), Remedy::EndRecovery.step()],
-        ));
-    }
+    found.extend(crate::rollback::of_kept_chunks(status));
     if status.feature_level_supported > status.feature_level {
         let message = format!(
             "the upgrade is not finished: the feature level is {} of {}",

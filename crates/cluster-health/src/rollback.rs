@@ -7,6 +7,10 @@ use crate::{Condition, Finding, Remedy, Setup, Step, Supervisor, text};
 
 /// Writes that a finding names.
 const MAX_NAMED: usize = 5;
+const REVOKE_AGAIN: &str = "revoke again what the older state has brought back: `dfsctl user ls`, `dfsctl apikey ls`, `dfsctl s3key ls`, \
+                            `dfsctl share ls` and `dfsctl ipfs publications` list users, keys, links and publications";
+const REVOKE_NOW: &str = "keys, users, links and publications that were revoked since the snapshot work again: revoke them now, which \
+                          holds in either state";
 
 /// Whether another finding is still shown, because it may be what keeps the recovery from opening.
 pub(crate) fn keeps(rollback: &v1::Rollback, finding: &Finding) -> bool {
@@ -16,8 +20,11 @@ pub(crate) fn keeps(rollback: &v1::Rollback, finding: &Finding) -> bool {
 }
 
 pub(crate) fn findings(rollback: &v1::Rollback, status: &v1::ClusterStatusResponse) -> Vec<Finding> {
-    let mut found: Vec<Finding> =
-        rollback.silent.iter().map(|name| of_silent(name, &status.members)).collect();
+    let of_member = |name: &String| match status.unknown_members.contains(name) {
+        true => of_unknown(name),
+        false => of_silent(name, &status.members),
+    };
+    let mut found: Vec<Finding> = rollback.silent.iter().map(of_member).collect();
     found.extend(of_fork(rollback, &Setup::of(status)));
     if found.is_empty() {
         let message = "the metadata went back in time, and no write is taken until a recovery has opened";
@@ -28,6 +35,64 @@ pub(crate) fn findings(rollback: &v1::Rollback, status: &v1::ClusterStatusRespon
         ));
     }
     found
+}
+
+/// Of chunk servers that delete nothing, while the cluster takes writes.
+pub(crate) fn of_kept_chunks(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
+    let mut steps = vec![
+        Step::manual("check the files with `dfsctl cluster fsck`"),
+        Step::manual(REVOKE_AGAIN),
+        Remedy::EndRecovery.step(),
+    ];
+    let mut doubt = String::new();
+    if !status.unknown_members.is_empty() {
+        doubt = format!(
+            ". They know members that may have newer metadata: {}",
+            status.unknown_members.join(", ")
+        );
+        steps = vec![Remedy::StartServer.on_all(&status.unknown_members)];
+        steps.extend(way_to_newer(&status.unknown_members).1);
+        steps.push(Remedy::EndRecovery.step().only_if(Condition::DiskLost));
+    }
+    if status.recovery.is_some() {
+        let message = format!("a recovery is open, and chunk servers keep what no file refers to{doubt}");
+        return vec![Finding::problem("recovery_open", message, steps)];
+    }
+    let mut names: Vec<&String> =
+        status.ahead.iter().map(|node| &node.node_id).chain(&status.nodes_ahead).collect();
+    names.sort_unstable();
+    names.dedup();
+    if status.unknown_members.is_empty() {
+        let start = "start all metadata servers and chunk servers, and keep their disks: one of them may have the newer metadata";
+        steps = vec![Step::manual(start), Remedy::EndRecovery.step()];
+    }
+    let of = |name: &String| {
+        let message = format!(
+            "chunk server {name} has heard of metadata that the cluster lacks, and deletes nothing{doubt}"
+        );
+        Finding::problem("node_ahead", message, steps.clone()).about(name)
+    };
+    names.into_iter().map(of).collect()
+}
+
+/// How to go on from members that the leader's history never had, as a sentence and as steps.
+pub fn way_to_newer(members: &[String]) -> (String, Vec<Step>) {
+    let sentence = format!(
+        "to go on from {}, stop the other metadata servers, and run `dfsctl cluster recover` on one of those machines; to give \
+         that metadata up, stop those servers",
+        members.join(", ")
+    );
+    (sentence.clone(), vec![Step::manual(sentence)])
+}
+
+fn of_unknown(name: &str) -> Finding {
+    let message = format!(
+        "the metadata went back to before {name} was a member, so no write is taken: the disk of {name} may have the newer state"
+    );
+    let mut steps = vec![Remedy::StartServer.on(name)];
+    steps.extend(way_to_newer(&[name.to_owned()]).1);
+    steps.extend([Step::manual(REVOKE_NOW), Remedy::GiveUpMember.on(name).only_if(Condition::DiskLost)]);
+    Finding::problem("rollback_suspected", message, steps).about(name)
 }
 
 fn of_silent(name: &str, members: &[v1::Member]) -> Finding {

@@ -40,7 +40,7 @@ impl ReplicaManager {
         Ok(v1::HeartbeatResponse {
             cluster_time_ms: clock.cluster_ms,
             epoch_floor: clock.epoch_floor,
-            register_again: !heard,
+            register_again: !heard || self.ahead.is_untold(&node),
             position: view.position().0,
             interval_ms: self.heartbeat_ms,
             redundancy: self.registry.redundancy(),

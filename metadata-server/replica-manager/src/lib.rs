@@ -16,6 +16,7 @@ mod coding_obstacles;
 mod fault_tolerance;
 mod grants;
 mod heartbeat;
+mod histories;
 mod listed_copies;
 mod manager;
 mod node_control;

@@ -61,7 +61,7 @@ fn why_not_format(empty: &v1::EmptyDirectory, given_up: bool, in_recovery: bool)
 
 impl ReplicaManager {
     /// A chunk server has started, or speaks to this leader for the first time. If it is refused, it goes on asking,
-    /// and operators see why. The response has no revoked certificates: the server adds them.
+    /// and operators see why. The server adds its history and the revoked certificates to the response.
     pub async fn register_node(
         &self,
         request: v1::RegisterNodeRequest,
@@ -238,7 +238,7 @@ impl ReplicaManager {
                 ),
             ));
         }
-        self.compare_history(node, &request, view.position());
+        let lost = self.compare_history(node, &request, &view)?;
         let found = query::node(&view, node.as_str())?;
         let (known, chunks) = found.map(|found| (found.row, found.incarnation.chunks)).unzip();
         let same = known.as_ref().filter(|row| row.incarnation == request.incarnation);
@@ -316,6 +316,8 @@ impl ReplicaManager {
             epoch_floor: clock.epoch_floor,
             position: view.position().0,
             founding_id: founding_to_note(&view)?,
+            lost,
+            history: None,
             revoked: None,
         })
     }

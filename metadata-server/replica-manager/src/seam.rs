@@ -52,6 +52,16 @@ pub trait MetadataLog: Send + Sync {
     fn status(&self) -> GroupStatus;
 
     fn term(&self) -> u64;
+
+    /// Who wrote the entries that this member has applied. Empty if that is not known.
+    fn lineage(&self) -> Vec<v1::LineageSpan> {
+        Vec::new()
+    }
+
+    /// Whether a server of this name is a member, or was one in this history.
+    fn knows_member(&self, _name: &str) -> bool {
+        true
+    }
 }
 
 /// The result of the last comparison of the members' state hashes.

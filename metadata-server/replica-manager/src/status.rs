@@ -17,7 +17,7 @@ impl ReplicaManager {
         let (nodes, recovery) = (query::nodes_in_cluster(kv)?, query::open_recovery(kv)?);
         let deficits = query::deficit_totals(kv, MAX_DEFICITS_LOOKED_AT)?;
         let has_files_left = query::next_conversion(kv).is_ok_and(|next| next.is_some());
-        let risk = self.loss_risk(kv)?;
+        let (risk, ahead) = (self.loss_risk(kv)?, self.nodes_ahead(&nodes));
         let node_info = |found: &NodeView| -> Result<_, DfsError> {
             let may_have_last_copies = self.may_have_last_copies(found, &risk)?;
             Ok(v1::NodeInfo { may_have_last_copies, ..self.node_info(found)? })
@@ -44,7 +44,13 @@ impl ReplicaManager {
             unreadable_chunks: Some(risk.unreadable_chunks),
             lacking: deficits.by_copies,
             lacking_partial: deficits.partial,
-            nodes_ahead: self.nodes_ahead(&nodes),
+            nodes_ahead: ahead
+                .iter()
+                .filter(|node| node.went_back)
+                .map(|node| node.node_id.clone())
+                .collect(),
+            ahead,
+            unknown_members: self.unknown_members().into_keys().collect(),
             recovery_progress: recovery.as_ref().map(|_| self.recovery_progress(kv)).transpose()?,
             recovery: recovery.map(|open| self.recovery_info(&open)),
             paused_workers: query::paused_workers(kv)?,

@@ -15,6 +15,8 @@ const WHILE_NOT_READY: Duration = Duration::from_millis(100);
 const WHILE_READY: Duration = Duration::from_millis(500);
 /// How often the master key file is read again.
 const REREAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The reason of a member that other members of its cluster have left behind.
+const OUTLIVED: &str = "member_outlived";
 // Callers without a credential can read these, so they say nothing about what is stored.
 const LACKS_KEY: &str = "the master key file lacks a key that this server's state needs. If the key was replaced while the \
                          server was away, the newer state comes from the other members: it waits for that";
@@ -78,6 +80,9 @@ pub(super) async fn watch_readiness(
         let there_is_a_cluster =
             apart.as_ref().map_or(there_is_a_cluster, |apart| Err(apart.message.as_str()));
         match (there_is_a_cluster, operations.parts.consensus.leader_is_well()) {
+            (Err(why), _) if apart.as_ref().is_some_and(|apart| apart.reason() == OUTLIVED) => {
+                health.not_ready_because(CLUSTER, OUTLIVED, why.to_owned());
+            }
             (Err(why), _) => health.not_ready(CLUSTER, why.to_owned()),
             _ if operations.parts.consensus.is_stalled() => {
                 health.not_ready(CLUSTER, "writes to its disk hang");

@@ -9,7 +9,7 @@ use super::{Shared, State, error};
 fn listing(state: &State) -> Response<ListMembersResponse> {
     let member = |name: &String| Member { name: name.clone(), ..Default::default() };
     let members = state.member_names.iter().map(member).collect();
-    Response::new(ListMembersResponse { members, position: state.position })
+    Response::new(ListMembersResponse { members, position: state.position, ..Default::default() })
 }
 
 impl Shared {

@@ -113,7 +113,7 @@ mod tests {
             Some(v1::StateTransfer { received_bytes, total_bytes: 100, ..Default::default() });
         let member = v1::Member { name: "m4".into(), reachable: true, state_transfer, ..Default::default() };
         let old = v1::Member { reachable: false, state_transfer: None, ..member.clone() };
-        v1::ListMembersResponse { members: vec![old, member], position: 1 }
+        v1::ListMembersResponse { members: vec![old, member], position: 1, ..Default::default() }
     }
 
     /// Adds a member that has one byte more at each of the first `grows` looks, and becomes a voter after

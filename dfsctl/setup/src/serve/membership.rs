@@ -1,11 +1,13 @@
 //! Keeps the cluster and the manifest in step: adds this machine's members, hands a node over to its new disk, and notes what
 //! the cluster has removed.
 
+mod moves;
+
 use cluster_health::machines::machine_of;
 use dfs_client::{Client, ErrorCode, v1};
 
 use super::instance::Instance;
-use super::manifest::MemberState;
+use super::manifest::{DiskRecord, MemberState};
 use crate::CliError;
 use crate::machine::disk_layout::{DiskLayout, MEMBERS, member_dir};
 use crate::node::redundancy::must_be_redundant;
@@ -30,24 +32,55 @@ impl Instance {
             return;
         }
         let wanted = self.layout().members;
+        // A member that an operator has removed stays out, unless only one is left.
+        let is_single = self.manifest.own_members().count() == 1;
+        let is_free =
+            |record: &DiskRecord| record.member.is_none() || (is_single && record.active_member().is_none());
         for path in &wanted {
             let number = self.disks.iter().find(|(_, disk)| disk.path == *path).map(|(number, _)| *number);
-            if let Some(number) = number.filter(|number| self.manifest.disks[number].member.is_none())
+            if let Some(number) = number.filter(|number| is_free(&self.manifest.disks[number]))
                 && self.manifest.own_members().count() < wanted.len()
             {
-                // A disk that has turned up after a restore has the metadata from before it.
-                let former = member_dir(path).with_extension(format!("former-{}", self.manifest.generation));
-                if !self.disks[&number].has_member_data() || std::fs::rename(member_dir(path), former).is_ok()
-                {
-                    self.manifest.add_member(number);
-                }
+                self.seat_member(number);
             }
         }
     }
 
+    /// Gives this disk a new member, unless its former one still runs or its data cannot be set aside.
+    fn seat_member(&mut self, number: u32) -> bool {
+        if self.manifest.disks[&number]
+            .member
+            .as_ref()
+            .is_some_and(|old| self.processes.contains_key(&old.name))
+        {
+            return false;
+        }
+        let disk = &self.disks[&number];
+        if disk.has_member_data() {
+            // A disk that has turned up after a restore has the metadata from before it.
+            let former = format!("member.former-{}", self.manifest.generation);
+            if std::fs::rename(disk.pinned("member"), disk.pinned(&former)).is_err() {
+                return false;
+            }
+            self.output.warning(format!(
+                "{} had metadata that this server does not use: it is kept in {}",
+                disk.path.display(),
+                disk.file(&former).display()
+            ));
+        }
+        self.manifest.add_member(number);
+        // The key of a former member of this name may be revoked.
+        if let Some(member) = &self.manifest.disks[&number].member {
+            self.manifest.credentials.remove(&member.name);
+        }
+        true
+    }
+
     /// Returns whether nothing was left to do.
     pub async fn follow_members(&mut self, client: &Client) -> Result<bool, CliError> {
-        let listed = client.members().await?.members;
+        let listed = client.members().await?;
+        self.must_know_members(&listed, client).await?;
+        let listed = listed.members;
         self.manifest.members =
             listed.iter().map(|member| (member.name.clone(), member.address.clone())).collect();
         let own: Vec<_> =
@@ -64,7 +97,10 @@ impl Instance {
                     && client.status().await?.recovery.is_some();
                 member.state = if is_left_out { MemberState::Joining } else { MemberState::Removed };
                 self.output.note(format!("{name} is no member of the cluster any more"));
-            } else if self.manifest.disks[&number].removed && !entries.is_empty() && listed.len() >= MEMBERS {
+            } else if self.manifest.disks[&number].removed
+                && !entries.is_empty()
+                && self.manifest.can_spare_member()
+            {
                 outcome = client.remove_member(name).await.and(outcome).map(|_| false);
             } else if is_voter {
                 member.state = MemberState::Voter;
@@ -77,7 +113,7 @@ impl Instance {
             }
             self.manifest.disks.entry(number).or_default().member = Some(member);
         }
-        Ok(outcome?)
+        Ok(outcome? && self.move_members(client).await?)
     }
 
     /// Returns whether all nodes that need no new disk are up, and listed at their present addresses.

@@ -4,7 +4,6 @@
 
 use std::path::Path;
 
-use dfs_transfer::backup::BackupFolder;
 use dfs_types::ids::hex;
 use dfs_types::{Entropy as _, OsEntropy};
 use serde_json::json;
@@ -14,10 +13,11 @@ use super::instance::Instance;
 use super::kit::{Kit, key_command};
 use super::manifest::{Manifest, MemberState, Phase};
 use crate::cluster::content_report::{integrity, report_chunks};
+use crate::cluster::revived_access;
 use crate::cluster::topology::only_machine;
 use crate::dev::conflict;
 use crate::interrupted::quoted;
-use crate::machine::disk_layout::{backup_dir, member_dir};
+use crate::machine::disk_layout::member_dir;
 use crate::machine::restore::source::Source;
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, format, pki};
@@ -47,9 +47,7 @@ impl Instance {
             .manifest
             .own_members()
             .map(|(number, _)| self.manifest.disks[&number].path.display().to_string());
-        let backups = self.disks.values().map(|disk| backup_dir(&disk.path));
-        let backups = backups.filter_map(|dir| Some((BackupFolder::whole(&dir).ok()?.1, dir)));
-        let way_back = match backups.max_by_key(|(backup, _)| backup.position) {
+        let way_back = match self.newest_backup(|_| true) {
             Some((backup, dir)) => {
                 format!(
                     "`--restore {}`, which loses the changes since {}",
@@ -189,12 +187,11 @@ impl Instance {
 
     /// `chunks`: the arguments of dfsctl for those that are still to be restored.
     fn next_steps(&self, chunks: Option<String>) -> Result<String, CliError> {
-        let folders: Vec<_> = self.paths.iter().map(|path| quoted(&path.to_string_lossy())).collect();
         let config = quoted(&self.home()?.file("dfsctl.toml").to_string_lossy());
         let mut text = format!(
-            "\n\nStart the server, with your usual options:\n\n  dfsctl serve {}\n\nWhile it runs, and unless a lost disk or a newer \
+            "\n\nStart the server, with your usual options:\n\n  {}\n\nWhile it runs, and unless a lost disk or a newer \
              backup may turn up:\n",
-            folders.join(" ")
+            self.command()
         );
         let lost = self.missing_disks().filter(|(_, record)| !record.path.is_absolute());
         let lost: Vec<_> = lost.map(|(number, _)| self.manifest.node_name(number)).collect();
@@ -202,7 +199,9 @@ impl Instance {
         for command in chunks.into_iter().chain(["cluster end-recovery".to_owned()]).chain(removal) {
             text += &format!("\n  dfsctl --config {config} {command}");
         }
-        Ok(text)
+        Ok(text
+            + "\n\n"
+            + &revived_access::notice(&format!("dfsctl --config {config}"), revived_access::BACKUP))
     }
 }
 

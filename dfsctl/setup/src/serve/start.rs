@@ -16,7 +16,7 @@ use transport::{Dialer, Expect, Role, Tls};
 use super::files::{CA_PLACEHOLDER, ca_line};
 use super::first_buckets::FirstBuckets;
 use super::instance::Instance;
-use super::manifest::Phase;
+use super::manifest::{MemberState, Phase};
 use super::root_key::{self, RootKey};
 use crate::http_environment::without_http_lines;
 use crate::{CliError, Context, Exit, text_file};
@@ -29,18 +29,18 @@ const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
 const NO_KEY_PAIR: &str = "# No S3 credentials are stored here: `dfsctl s3key create` makes some.\n";
 
 /// Polls often at first, and less so the longer it takes.
-struct Poll(Instant);
+pub(super) struct Poll(Instant);
 
 impl Poll {
-    fn begin() -> Self {
+    pub fn begin() -> Self {
         Self(Instant::now())
     }
 
-    fn is_late(&self) -> bool {
+    pub fn is_late(&self) -> bool {
         self.0.elapsed() > PATIENCE
     }
 
-    async fn wait(&self) {
+    pub async fn wait(&self) {
         sleep((self.0.elapsed() / 20).clamp(Duration::from_millis(4), Duration::from_secs(2))).await;
     }
 }
@@ -63,6 +63,9 @@ impl Instance {
         };
         let is_new = self.manifest.phase == Phase::Founding;
         let mut patience = PATIENCE;
+        if !is_new {
+            self.await_own_history(&client).await?;
+        }
         if is_new {
             self.manifest.phase = Phase::Running;
             self.await_members(&client, true).await?;
@@ -74,12 +77,18 @@ impl Instance {
         } else if self.has_moved() {
             patience = PATIENCE_AFTER_MOVE;
             self.await_members(&client, false).await?;
+        } else if self.manifest.own_members().any(|(_, member)| member.state == MemberState::Joining) {
+            // So that the cluster lists the members of added disks before anything reports on it.
+            self.await_members(&client, false).await?;
         }
         self.run_servers(ServerRole::Chunk)?;
         let access_key = self.set_up_keys(pair, &client).await;
         let access_key = self.unless_full(access_key, "the key pair")?.flatten();
 
         self.await_nodes(&client, is_new, patience).await?;
+        if !is_new {
+            self.look_for_rollback(&client).await;
+        }
         // Disks without a member have waited for a new master key, which the next backup may need.
         let saved = self.save();
         self.report("save", saved);
@@ -95,7 +104,7 @@ impl Instance {
             self.must_not_have_ended(ServerRole::Gateway, true)?;
             poll.wait().await;
         }
-        self.greet(access_key.as_deref(), context)
+        self.greet(access_key.as_deref(), &client, context).await
     }
 
     /// Returns the administrator's access key.
@@ -106,7 +115,7 @@ impl Instance {
     ) -> Result<Option<String>, CliError> {
         self.install_issuer(client).await?;
         let home = self.home()?;
-        let s3_env = home.file("s3.env");
+        let s3_env = home.pinned("s3.env");
         let access_key =
             root_key::apply(pair, client, &self.endpoint, &s3_env, &home.file("ca.pem"), self.output).await?;
         let lines = text_file::read(&s3_env).unwrap_or_default();
@@ -119,11 +128,15 @@ impl Instance {
         Ok(access_key)
     }
 
-    /// A server whose disk is full must start, so that its files can be read.
+    /// A server whose disk is full, or whose metadata went back in time, must start, so that an operator can mend that.
     fn unless_full<T>(&mut self, outcome: Result<T, CliError>, what: &str) -> Result<Option<T>, CliError> {
         match outcome {
             Err(error) if ErrorCode::from_word(error.code) == Some(ErrorCode::NoSpace) => {
                 let hint = format!("a change of {what} takes effect at the next start with free space");
+                Ok(self.report(what, Err(error.with_hint(hint))))
+            }
+            Err(error) if matches!(error.reason(), "rollback_suspected" | "member_ahead") => {
+                let hint = format!("a change of {what} takes effect at the first start after the recovery has opened");
                 Ok(self.report(what, Err(error.with_hint(hint))))
             }
             outcome => outcome.map(Some),
@@ -186,18 +199,19 @@ impl Instance {
             return Ok(());
         }
         loop {
-            for (_, member) in self.manifest.own_members() {
+            let mut is_explained = false;
+            let members: Vec<_> = self.manifest.own_members().map(|(_, member)| member.clone()).collect();
+            for member in members {
                 let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
                 let address = own_address((self.listen_ip(), member.port).into()).to_string();
-                if transport::probe(&dialer, &address, &expect, "/ready")
-                    .await
-                    .is_ok_and(|got| got.status == Some(200))
-                {
-                    return Ok(());
+                match transport::probe(&dialer, &address, &expect, "/ready").await {
+                    Ok(got) if got.status == Some(200) => return Ok(()),
+                    Ok(got) => is_explained |= self.heed_other_machines(&got.body)?,
+                    Err(_) => {}
                 }
             }
             self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;
-            if poll.is_late() {
+            if poll.is_late() && !is_explained {
                 let hint =
                     "they need most of their disks. If those are lost for good, see `dfsctl cluster recover`";
                 self.report::<()>(

@@ -6,6 +6,9 @@
 //!
 //! Only applied entries count. Those were committed, so no crash and no election can make two of them differ.
 
+use std::sync::atomic::Ordering;
+
+use dfs_proto::history::skipped;
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
 use tonic::Status;
@@ -49,6 +52,7 @@ impl Greeter {
         // Read before the request leaves. Otherwise two members could each give their data up for the other's.
         let went_back = guard.evidence.went_back();
         let hello = self.call(name, address).await?;
+        self.adopt_revocations(&hello).await;
         let remembered = Acknowledged::from_bytes(&hello.remembered);
         let loss = remembered.and_then(|remembered| guard.compare_with(&remembered).err());
         // Release 0.10 does not tell a fence from its memory.
@@ -67,15 +71,22 @@ impl Greeter {
         };
         if let Some(after_index) = fork_with(state, &hello).filter(|_| is_related()) {
             let had = self.others.of(hello.raft_id).and_then(|had| had.committed);
-            match guard.log.bounds().vote {
+            let spans = hello.lineage.as_ref().map_or(&[][..], |lineage| &lineage.spans);
+            match guard.log.bounds().vote.filter(|_| hello.caller_is_no_member) {
                 // It had this history, and went back to a group from before this member. See `note_own_rollback`.
-                Some(vote) if hello.caller_is_no_member && had.is_some_and(|had| had.index > after_index) => {
+                Some(vote) if had.is_some_and(|had| had.index > after_index) => {
                     self.peers.peer(hello.raft_id).acknowledge(vote, had);
+                    self.claim(name, true).await;
+                }
+                // It was recovered from a state that did not know this member, so no operator has given this member up.
+                Some(_) if skipped(spans).any(|gap| gap.end > after_index) => {
+                    self.claim(name, self.leads.load(Ordering::Relaxed)).await;
                 }
                 _ => self.record_fork(address, &hello, after_index).await,
             }
             return Ok(Greeting { hello, is_forked: true });
         }
+        self.rivals.set_claim(name, false);
         guard.forget_forks(|member| member == name).await;
         if let Some(lineage) = hello.lineage.as_ref().filter(|_| is_related()) {
             guard.look_for_stale_tail(name, &lineage.spans).await;
@@ -99,6 +110,17 @@ impl Greeter {
             _ => {}
         }
         Ok(Greeting { hello, is_forked: false })
+    }
+
+    /// The member has less than this group, which goes on without it (`rivals.rs`).
+    async fn claim(&self, name: &str, is_claimed: bool) {
+        self.rollback_guard.forget_forks(|member| member == name).await;
+        if self.rivals.set_claim(name, is_claimed) && is_claimed {
+            tracing::error!(
+                member = name,
+                "this member runs on older metadata than the others, which go on without it"
+            );
+        }
     }
 
     /// An operator who recovers agrees to drop what the others have then, and not what they acknowledge later. With such a write,
@@ -180,17 +202,28 @@ impl Greeter {
     }
 
     /// A member that went back to when it was alone elects itself, and asks no other. It finds out from another leader,
-    /// which shows that it has `acknowledged` an entry of the other side. Then it stops serving, and keeps its data.
+    /// which shows that it has `acknowledged` an entry of the other side. Then it stops serving. It keeps its data if a user has written
+    /// since.
     pub async fn note_own_rollback(&self, leader: Option<&v1::Lineage>, acknowledged: Option<LogId>) {
         let Some((leader, had)) = leader.filter(|leader| !leader.partial).zip(acknowledged) else { return };
         let after_index = fork_point(self.keys.state.lineage.lock().spans(), &leader.spans);
-        if after_index.is_some_and(|index| had.index > index) {
-            let why = format!("it had {had} of a group that goes on without it");
-            tracing::error!(
-                why,
-                "this member went back in time: stop it, move its data directory aside, start it and add it again"
-            );
-            self.rollback_guard.note_went_back(why).await;
+        let (Some(index), guard) = (after_index.filter(|index| had.index > *index), &self.rollback_guard)
+        else {
+            return;
+        };
+        let why = format!("it had {had} of a group that goes on without it");
+        if guard.evidence.went_back().is_none() {
+            // A write that is under way is applied by the time that the leader calls again.
+            guard.note_went_back(why.clone()).await;
+            let writes = writes_after(guard, index).await;
+            return tracing::error!(why, ?writes, "this member went back in time, and serves no more");
+        }
+        let extent = self.extent();
+        if extent.last.is_none_or(|last| last.index <= extent.applied) {
+            let writes = writes_after(guard, index).await;
+            if writes.count == 0 && !writes.incomplete {
+                guard.give_up_after_rollback(&why);
+            }
         }
     }
 

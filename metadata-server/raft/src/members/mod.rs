@@ -17,6 +17,7 @@ pub mod membership;
 pub mod older_cluster;
 mod progress;
 pub mod rebuild;
+pub mod rivals;
 pub mod rollback_guard;
 pub mod rounds;
 pub mod stale_tail;

@@ -5,7 +5,7 @@
 //! - They were found out before, and do not vote, so there is no quorum. If all members answer and one has everything, that one
 //!   is the heir, and may go on without an operator.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{MutexGuard, PoisonError};
 
 use dfs_proto::v1;
@@ -17,7 +17,7 @@ use super::fork_writes::writes_after;
 use crate::api::Member;
 use crate::consensus::Consensus;
 use crate::members::elections::is_majority;
-use crate::members::forks::{Greeting, OUTLIVED_RECOVERY};
+use crate::members::forks::{Greeting, OUTLIVED_RECOVERY, fork_with};
 use crate::members::rollback_guard::Extent;
 use crate::network::service::Local;
 
@@ -27,6 +27,8 @@ pub struct Suspicion {
     is_raised: bool,
     /// When the members were last asked.
     silent: Vec<String>,
+    /// Addresses by name, of members that only the lost history had.
+    unknown: BTreeMap<String, String>,
     /// Raft ids that the next group fences, although they are no members any more.
     pub(super) given_up: BTreeSet<u64>,
 }
@@ -104,6 +106,40 @@ impl Consensus {
         self.inner.local.suspicion().is_raised = is_raised;
     }
 
+    /// Names servers that chunk servers know as members, and this group does not. While a rollback is suspected, they count as silent.
+    pub fn suspect_members(&self, unknown: BTreeMap<String, String>) {
+        self.inner.local.suspicion().unknown = unknown;
+    }
+
+    /// Servers that have been members, by name.
+    pub fn former_members(&self) -> Result<Vec<String>, DfsError> {
+        let former = self.inner.local.state.former_members();
+        Ok(former.map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?.into_keys().collect())
+    }
+
+    /// Those of these servers that run, and have applied entries of this cluster which this member lacks.
+    pub async fn have_newer_metadata(&self, servers: &BTreeMap<String, String>) -> Vec<String> {
+        let local = &self.inner.local;
+        let asked = servers.iter().map(|(name, address)| async move {
+            let hello = local.greeter.ask(name, address).await.ok()?;
+            let is_related = hello.founding.as_ref()?.id == local.state.founding()?.id;
+            let is_newer = fork_with(&local.state, &hello).is_some()
+                || Extent::of(&hello).applied > local.greeter.extent().applied;
+            (is_related && is_newer).then(|| name.clone())
+        });
+        join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// The last entry that this member has applied, and the members.
+    pub fn history(&self) -> v1::FollowedHistory {
+        let config = self.inner.local.raft.metrics().borrow().membership_config.clone();
+        let members = config
+            .nodes()
+            .map(|(_, node)| v1::RejoiningMember { name: node.name.clone(), address: node.address.clone() });
+        let mark = v1::HistoryMark::tip(self.inner.local.state.lineage.lock().spans());
+        v1::FollowedHistory { mark, members: members.collect(), is_lost: false }
+    }
+
     /// Whether this group was made by a recovery at this position, or by a later one.
     pub fn began_since(&self, position: Position) -> Result<bool, DfsError> {
         let fence = self
@@ -123,8 +159,12 @@ impl Consensus {
         let mut rollback = self.sides(self.forks());
         let silent =
             all.into_iter().filter(|(_, greeting)| greeting.is_none()).map(|(member, _)| member.name);
-        let silent: BTreeSet<String> =
+        let mut silent: BTreeSet<String> =
             silent.filter(|name| rollback.ahead.iter().all(|fork| fork.member != *name)).collect();
+        // A member on the other side of a fork knows them, and the operator chooses between the sides.
+        if rollback.ahead.is_empty() {
+            silent.extend(local.suspicion().unknown.keys().cloned());
+        }
         rollback.silent = silent.into_iter().collect();
         local.suspicion().silent.clone_from(&rollback.silent);
         if let Some(index) = rollback.ahead.iter().map(|fork| fork.after_index).min() {
@@ -174,7 +214,20 @@ impl Consensus {
     /// `unavailable` if this member follows no leader because of a rollback.
     pub fn ensure_not_apart(&self) -> Result<(), DfsError> {
         let (local, forked) = (&self.inner.local, self.forked());
-        let went_back = local.greeter.rollback_guard.evidence.went_back();
+        let (went_back, rivals) =
+            (local.greeter.rollback_guard.evidence.went_back(), local.greeter.rivals.callers());
+        if !rivals.is_empty() {
+            let (own, others) = (&local.name, rivals.join(", "));
+            let why =
+                format!("{own} has older metadata than {others}, which go on with this cluster without it");
+            let way_out = format!(
+                "stop {own}, move its data directory aside, start it and add it with `dfsctl cluster members add` on their machines; \
+                 that drops what only {own} has. To keep its metadata instead, stop {others}"
+            );
+            return Err(DfsError::new(ErrorCode::Unavailable, why)
+                .with_reason("member_outlived")
+                .with_remedy(format!(": {way_out}"), [Step::manual(way_out)]));
+        }
         let what = if went_back.as_deref() == Some(OUTLIVED_RECOVERY) {
             format!("{OUTLIVED_RECOVERY}, which it keeps and names in its log")
         } else if went_back.is_some() {
@@ -209,6 +262,10 @@ impl Consensus {
     /// Like [`Self::remove_member`], whatever the member has. It sets its data aside when this one has made a new group.
     pub async fn give_up_member(&self, name: &str, deadline: Instant) -> Result<(), DfsError> {
         let local = &self.inner.local;
+        if self.member(name).is_none() && local.suspicion().unknown.remove(name).is_some() {
+            local.suspicion().silent.retain(|silent| silent != name);
+            return Ok(());
+        }
         let member = self.member(name).filter(|_| self.ensure_no_rollback().is_err());
         // Before the removal, because the new group may follow it at once.
         local.suspicion().given_up.extend(member.map(|member| member.raft_id));

@@ -187,6 +187,15 @@ async fn a_former_member_that_went_on_alone_ends_no_member() {
 /// It elects itself and forks. The others must not take it for the member with the newer state, and stop their writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_put_back_to_when_it_was_alone_stops_serving() {
+    put_back_to_when_it_was_alone(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn such_a_member_gives_its_data_up_if_no_user_has_written_since() {
+    put_back_to_when_it_was_alone(false).await;
+}
+
+async fn put_back_to_when_it_was_alone(has_user_written: bool) {
     let mut group = Group::formed(&["m1"]).await;
     group.propose(tick(1)).await;
     let alone = group.copy_of_disk("m1").await;
@@ -208,11 +217,18 @@ async fn a_member_put_back_to_when_it_was_alone_stops_serving() {
     }
     group.places.get_mut("m1").unwrap().dir = alone;
     group.start("m1").await;
-    group.propose(tick(100)).await;
+    let request_id = vec![7; if has_user_written { 16 } else { 0 }].into();
+    group.propose(dfs_proto::v1::Command { request_id, ..tick(100) }).await;
     group.start("m2").await;
     group.start("m3").await;
     until(|| group.at("m1").ensure_not_apart().is_err()).await;
-    assert!(group.at("m1").propose(tick(1), soon()).await.is_err() && !group.at("m1").has_given_up());
+    until(|| !group.at("m1").inner.local.greeter.rollback_guard.is_clear()).await;
+    assert!(group.at("m1").propose(tick(1), soon()).await.is_err());
+    match has_user_written {
+        true => sleep(Duration::from_secs(1)).await,
+        false => until(|| group.at("m1").has_given_up()).await,
+    }
+    assert_eq!(group.at("m1").has_given_up(), !has_user_written);
     group.kill("m1").await;
     group.at(&group.leader().await).ensure_no_rollback().unwrap();
     assert_eq!(group.read_total().await, 3);

@@ -1,9 +1,11 @@
-//! Chunk servers that have heard of a position or a term which this cluster had not reached: evidence that the metadata went back in
-//! time. It is in the leader's memory only, and each leadership collects it again from the registrations.
+//! Chunk servers that have heard of entries which this cluster lacks. They delete nothing until an operator gives those entries up,
+//! and they are evidence that the metadata went back in time. It is in the leader's memory only, and each leadership collects it again
+//! from the registrations.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use dfs_proto::v1::{HistoryMark, RejoiningMember};
 use dfs_types::NodeId;
 use tokio::sync::Notify;
 
@@ -15,9 +17,19 @@ pub struct LogMark {
 }
 
 impl LogMark {
-    fn exceeds(self, other: Self) -> bool {
+    pub fn exceeds(self, other: Self) -> bool {
         self.term > other.term || self.index > other.index
     }
+}
+
+/// What one node has heard of, and the cluster lacks.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct LostHistory {
+    pub marks: Vec<HistoryMark>,
+    /// Some if no recovery accounts for the marks: an index that the lost history has reached.
+    pub reached: Option<u64>,
+    /// The members of those histories that the cluster did not know.
+    pub members: Vec<RejoiningMember>,
 }
 
 #[derive(Default)]
@@ -31,7 +43,14 @@ struct Evidence {
     /// When this leadership began.
     start: LogMark,
     registered: BTreeSet<NodeId>,
-    ahead: BTreeMap<NodeId, LogMark>,
+    ahead: BTreeMap<NodeId, LostHistory>,
+    /// Marks that an operator has given up, until their node has registered without them.
+    given_up: BTreeMap<NodeId, Vec<HistoryMark>>,
+    /// Nodes that have not heard of that yet.
+    untold: BTreeSet<NodeId>,
+    given_up_members: BTreeSet<String>,
+    /// An operator takes the word of any node.
+    is_believed: bool,
 }
 
 impl NodesAhead {
@@ -43,51 +62,93 @@ impl NodesAhead {
         }
     }
 
-    /// A node registers and has `seen` this. A quorum has confirmed since then that the log is at `now`. True if it is ahead.
+    /// The most that a node which registers can have heard of in this history, for marks that name no author. A quorum has confirmed
+    /// that the log is at `now`.
     ///
     /// The log grows, and would soon pass a node that is a little ahead. But a node notes positions only from a leader with which
     /// it is registered, so at its first registration it cannot know more than the start of this leadership.
-    pub fn registers(&self, node: &NodeId, seen: LogMark, now: LogMark) -> bool {
+    pub fn most_known_to(&self, node: &NodeId, now: LogMark) -> LogMark {
         let mut evidence = self.lock();
         let is_first = evidence.registered.insert(node.clone()) && evidence.start.term == now.term;
-        let is_ahead = seen.exceeds(if is_first { evidence.start } else { now });
-        if is_ahead {
-            evidence.ahead.insert(node.clone(), seen);
-            self.found.notify_one();
-        } else if evidence.ahead.get(node).is_some_and(|before| before.exceeds(seen)) {
-            // An operator had it forget.
-            evidence.ahead.remove(node);
-        }
-        is_ahead
+        if is_first { evidence.start } else { now }
     }
 
-    /// Returns when a node is ahead. For one task.
+    pub fn is_given_up(&self, node: &NodeId, mark: &HistoryMark) -> bool {
+        self.lock().given_up.get(node).is_some_and(|marks| marks.contains(mark))
+    }
+
+    /// A node registers. Returns whether that is news.
+    pub fn registers(&self, node: &NodeId, lost: LostHistory) -> bool {
+        let mut evidence = self.lock();
+        evidence.untold.remove(node);
+        if lost.marks.is_empty() {
+            evidence.ahead.remove(node);
+            return false;
+        }
+        self.found.notify_one();
+        let marks = lost.marks.clone();
+        evidence.ahead.insert(node.clone(), lost).is_none_or(|before| before.marks != marks)
+    }
+
+    /// The node is told at its next registration.
+    pub fn give_up(&self, node: &NodeId) {
+        let mut evidence = self.lock();
+        if let Some(lost) = evidence.ahead.remove(node) {
+            evidence.given_up.insert(node.clone(), lost.marks);
+            evidence.untold.insert(node.clone());
+        }
+    }
+
+    pub fn is_untold(&self, node: &NodeId) -> bool {
+        self.lock().untold.contains(node)
+    }
+
+    pub fn believe_any(&self) {
+        self.lock().is_believed = true;
+        self.found.notify_one();
+    }
+
+    /// Returns when a node shows a rollback. For one task.
     pub async fn until_some(&self) {
-        while self.is_empty() {
+        while !self.shows_rollback() {
             self.found.notified().await;
         }
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.lock().ahead.is_empty()
+    pub fn shows_rollback(&self) -> bool {
+        self.lock().ahead.values().any(|lost| lost.reached.is_some())
+    }
+
+    pub fn get(&self, node: &NodeId) -> Option<LostHistory> {
+        self.lock().ahead.get(node).cloned()
     }
 
     pub fn contains(&self, node: &NodeId) -> bool {
         self.lock().ahead.contains_key(node)
     }
 
-    /// Some if most of the nodes that are not down are ahead: an index that they have reached. `nodes` are all of the cluster, each
-    /// with whether it is down. One node decides only if there is no other, and no minority chooses the index.
+    /// Addresses by name, of the members of lost histories that no operator has given up.
+    pub fn members(&self) -> BTreeMap<String, String> {
+        let evidence = self.lock();
+        let all = evidence.ahead.values().flat_map(|lost| &lost.members);
+        let left = all.filter(|member| !evidence.given_up_members.contains(&member.name));
+        left.map(|member| (member.name.clone(), member.address.clone())).collect()
+    }
+
+    pub fn give_up_member(&self, name: &str) {
+        self.lock().given_up_members.insert(name.to_owned());
+    }
+
+    /// Some if at least half of the nodes that are not down show a rollback: an index that they have reached. `nodes` are all of the
+    /// cluster, each with whether it is down. One node decides only among two, and no minority chooses the index.
     pub fn reached_by_most(&self, nodes: &[(NodeId, bool)]) -> Option<u64> {
         let evidence = self.lock();
-        let seen = nodes.iter().filter_map(|(node, _)| evidence.ahead.get(node));
-        // The terms of a new group follow its first index.
-        let mut reached: Vec<u64> = seen.map(|seen| seen.index.max(seen.term)).collect();
+        let reached_by = |node: &NodeId| evidence.ahead.get(node)?.reached;
+        let mut reached: Vec<u64> = nodes.iter().filter_map(|(node, _)| reached_by(node)).collect();
         reached.sort_unstable_by(|a, b| b.cmp(a));
-        let voters =
-            nodes.iter().filter(|(node, is_down)| !is_down || evidence.ahead.contains_key(node)).count();
-        let needed = (voters / 2 + 1).max(nodes.len().min(2));
-        reached.get(needed - 1).copied()
+        let voters = nodes.iter().filter(|(node, is_down)| !is_down || reached_by(node).is_some()).count();
+        let needed = voters.div_ceil(2).max(if nodes.len() > 2 { 2 } else { 1 });
+        reached.get(needed - 1).copied().or((evidence.is_believed && !reached.is_empty()).then_some(0))
     }
 
     fn lock(&self) -> MutexGuard<'_, Evidence> {
@@ -103,44 +164,55 @@ mod tests {
         NodeId::new(format!("n{number}").as_str()).unwrap()
     }
 
-    fn mark(term: u64, index: u64) -> LogMark {
-        LogMark { term, index }
+    fn lost(index: u64) -> LostHistory {
+        let marks = vec![HistoryMark { index, ..Default::default() }];
+        LostHistory { marks, reached: Some(index), members: vec![] }
     }
 
     #[test]
-    fn most_nodes_decide_and_one_of_several_never_does() {
-        // For each node: the index that it has seen, and whether it is down.
+    fn half_of_the_nodes_decide_and_one_of_three_only_with_an_operator() {
+        // For each node: the lost index that it has seen, and whether it is down.
         for (nodes, reached) in [
-            (&[(500, false), (90, false), (90, false)][..], None),
+            (&[(500, false), (0, false), (0, false)][..], None),
             (&[(500, false), (0, true), (0, true)], None),
-            (&[(u64::MAX, false), (500, false), (90, false)], Some(500)),
-            (&[(500, false), (500, false), (90, false), (90, false)], None),
+            (&[(u64::MAX, false), (500, false), (0, false)], Some(500)),
+            (&[(500, false), (500, false), (0, false), (0, false)], Some(500)),
+            (&[(500, false), (500, false), (0, false), (0, false), (0, false)], None),
             (&[(501, false), (500, false), (0, true), (0, true), (0, true)], Some(500)),
+            (&[(500, false), (0, false)], Some(500)),
             (&[(500, false)], Some(500)),
-            (&[], None),
         ] {
             let ahead = NodesAhead::default();
-            ahead.begin_leading(mark(3, 100));
             let mut all = Vec::new();
             for (number, (index, is_down)) in nodes.iter().enumerate() {
-                ahead.registers(&node(number), mark(0, *index), mark(3, 100));
+                ahead
+                    .registers(&node(number), if *index > 0 { lost(*index) } else { LostHistory::default() });
                 all.push((node(number), *is_down));
             }
             assert_eq!(ahead.reached_by_most(&all), reached, "{nodes:?}");
+            ahead.believe_any();
+            assert_eq!(ahead.reached_by_most(&all), reached.or(Some(0)), "{nodes:?}");
         }
+        assert_eq!(NodesAhead::default().reached_by_most(&[]), None);
     }
 
     #[test]
-    fn only_what_no_leader_can_have_said_is_ahead() {
-        let (ahead, now) = (NodesAhead::default(), mark(3, 200));
-        ahead.begin_leading(mark(3, 100));
-        assert!(ahead.registers(&node(1), mark(4, 0), now), "a later term");
-        assert!(ahead.registers(&node(3), mark(3, 150), now), "the log has only passed it since");
-        assert!(!ahead.registers(&node(3), mark(3, 200), now) && ahead.contains(&node(3)));
-        assert!(!ahead.registers(&node(4), mark(2, 100), now));
-        assert!(!ahead.registers(&node(4), mark(3, 200), now), "this leader has said it");
-        assert!(!ahead.registers(&node(1), mark(0, 0), now) && !ahead.contains(&node(1)));
-        ahead.begin_leading(mark(4, 300));
-        assert!(ahead.is_empty());
+    fn an_operator_gives_up_only_the_marks_that_the_node_had_then() {
+        let ahead = NodesAhead::default();
+        assert!(ahead.registers(&node(1), lost(500)) && !ahead.registers(&node(1), lost(500)));
+        ahead.give_up(&node(1));
+        assert!(ahead.is_untold(&node(1)) && !ahead.shows_rollback());
+        let is_given_up = |number, index| ahead.is_given_up(&node(number), &lost(index).marks[0]);
+        assert_eq!([is_given_up(1, 500), is_given_up(1, 501), is_given_up(2, 500)], [true, false, false]);
+        ahead.begin_leading(LogMark { term: 4, index: 300 });
+        assert!(!is_given_up(1, 500));
+    }
+
+    #[test]
+    fn at_its_first_registration_a_node_knows_only_the_start_of_the_leadership() {
+        let (ahead, start, now) =
+            (NodesAhead::default(), LogMark { term: 3, index: 100 }, LogMark { term: 3, index: 200 });
+        ahead.begin_leading(start);
+        assert_eq!([(); 2].map(|()| ahead.most_known_to(&node(1), now)), [start, now]);
     }
 }

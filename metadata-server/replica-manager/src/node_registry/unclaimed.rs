@@ -1,5 +1,5 @@
-//! Copies of chunks that no file refers to, and that chunk servers keep while a recovery is open. The inventory counts
-//! them. The count is in the leader's memory only, so a new leader counts again.
+//! Copies of chunks that no file refers to, and that chunk servers keep while a recovery is open or they are ahead. The inventory
+//! counts them. The count is in the leader's memory only, so a new leader counts again.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -30,6 +30,14 @@ impl UnclaimedByNode {
 
     pub fn is_counted(&self, node: &NodeId) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains_key(node)
+    }
+
+    pub fn of(&self, node: &NodeId) -> Option<Unclaimed> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).get(node).copied()
+    }
+
+    pub fn forget_node(&self, node: &NodeId) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(node);
     }
 
     /// A new leadership, or the recovery is over.

@@ -170,7 +170,9 @@ pub(super) async fn page(
     let kept: BTreeSet<ChunkKey> = set_apart(manager, &at, &shards).await?.into_iter().collect();
     compared.orphans.retain(|key| !kept.contains(key));
     let touched_since = keep_needed(manager, &at, referenced, &mut compared.orphans).await?;
-    if let Some(unclaimed) = hold_back_orphans(&view, &answer, &mut compared.orphans)? {
+    if let Some(unclaimed) =
+        hold_back_orphans(&view, &answer, &mut compared, manager.ahead.contains(&at.node))?
+    {
         walk.unclaimed.get_or_insert_default().add(unclaimed);
     }
     drop(view);
@@ -252,21 +254,27 @@ fn may_be_shards(view: &View, orphans: &[ChunkKey]) -> Result<Vec<ChunkKey>, Dfs
     Ok(suspects)
 }
 
-/// While a recovery is open, orphans are counted and left out. A cluster that never stored anything has none either.
+/// While a recovery is open or the node is ahead, orphans are counted and left out. A cluster that never stored anything has none
+/// either.
 fn hold_back_orphans(
     view: &View,
     answer: &v1::InventoryResponse,
-    orphans: &mut Vec<ChunkKey>,
+    compared: &mut Compared,
+    is_ahead: bool,
 ) -> Result<Option<Unclaimed>, DfsError> {
-    if query::open_recovery(view)?.is_none() {
+    let (is_open, orphans) = (query::open_recovery(view)?.is_some(), &mut compared.orphans);
+    if !is_open && !is_ahead {
         if query::counters(view)?.chunks == 0 {
             orphans.clear();
         }
         return Ok(None);
     }
-    let mut sum = Unclaimed::default();
+    let (mut sum, floor) = (Unclaimed::default(), query::clock(view)?.epoch_floor);
     for entry in answer.entries.iter().take(PAGE) {
-        if orphans.binary_search(&read(entry)?.key).is_ok() {
+        let key = read(entry)?.key;
+        // No recovery has raised the floor above the epochs of the other history, and time will.
+        let is_young = !is_open && entry.epoch >= floor && compared.next.is_none_or(|last| key <= last);
+        if orphans.binary_search(&key).is_ok() || (is_young && query::chunk(view, key)?.is_none()) {
             sum.add(Unclaimed { copies: 1, bytes: entry.sealed_length });
         }
     }

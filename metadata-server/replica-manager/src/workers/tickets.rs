@@ -63,7 +63,7 @@ impl Tickets {
     /// Delivers one batch to one node. Answers how many tickets are done.
     async fn deliver(&self, row: v1::NodeRow) -> Result<u64, DfsError> {
         let at = self.manager.node_at(row)?;
-        if !at.alive {
+        if !at.alive || self.manager.ahead.contains(&at.node) {
             return Ok(0);
         }
         let pending = self.confirmed_batch(at.row.incarnation_number).await?;
@@ -78,8 +78,9 @@ impl Tickets {
                 position: purge.position,
             })
             .collect();
-        let request =
-            v1::DeleteChunksRequest { incarnation: at.incarnation.to_vec().into(), tickets, term: self.term };
+        let (incarnation, history) =
+            (at.incarnation.to_vec().into(), v1::HistoryMark::tip(&self.manager.log.lineage()));
+        let request = v1::DeleteChunksRequest { incarnation, tickets, term: self.term, history };
         let answer = self.manager.nodes.delete(&at.target(), request, DELETE_LIMIT).await?;
         let done: Vec<v1::PurgedAt> = pending
             .iter()

@@ -2,16 +2,14 @@
 //! of the backup again, with other entries. So a backup notes who wrote its last entry, and the next one looks for that in the
 //! cluster's lineage.
 
-use dfs_client::v1::{self, LineageSpan};
+use dfs_client::v1::{self, HistoryMark, LineageSpan};
+use dfs_proto::history::{Standing, UNKNOWN_DIGEST, skipped};
 use dfs_types::Position;
 use serde::{Deserialize, Serialize};
 
 use super::manifest::Backup;
 
-/// Digests up to this one name no entry (`rollback.proto`).
-const UNKNOWN_DIGEST: u64 = 1;
-
-/// The leader that wrote an entry of the log.
+/// A [`HistoryMark`] as a manifest has it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct EntryAuthor {
     index: u64,
@@ -25,14 +23,25 @@ pub struct EntryAuthor {
 
 impl EntryAuthor {
     pub(super) fn at(index: u64, lineage: &[LineageSpan]) -> Option<Self> {
-        let span = lineage.iter().find(|span| (span.first..=span.last).contains(&index))?;
-        let digest = (span.digest > UNKNOWN_DIGEST).then(|| format!("{:016x}", span.digest));
-        Some(Self { index, term: span.term, raft_id: format!("{:016x}", span.leader), digest })
+        let mark = HistoryMark::at(index, lineage)?;
+        let digest = (mark.digest > UNKNOWN_DIGEST).then(|| format!("{:016x}", mark.digest));
+        Some(Self { index, term: mark.term, raft_id: format!("{:016x}", mark.leader), digest })
     }
+}
 
-    fn differs_from(&self, other: &Self) -> bool {
-        (self.term, &self.raft_id) != (other.term, &other.raft_id)
-            || self.digest.as_ref().zip(other.digest.as_ref()).is_some_and(|(own, theirs)| own != theirs)
+impl Backup {
+    /// Of its last entry.
+    pub fn mark(&self) -> HistoryMark {
+        let number = |hex: &String| u64::from_str_radix(hex, 16).unwrap_or_default();
+        match &self.author {
+            Some(EntryAuthor { index, term, raft_id, digest }) => HistoryMark {
+                index: *index,
+                term: *term,
+                leader: number(raft_id),
+                digest: digest.as_ref().map_or(UNKNOWN_DIGEST, number),
+            },
+            None => HistoryMark { index: index(self.position), ..Default::default() },
+        }
     }
 }
 
@@ -47,23 +56,19 @@ pub(super) fn has_lost_entries(
     lineage: &[LineageSpan],
     status: &v1::ClusterStatusResponse,
 ) -> bool {
-    let end = last.author.as_ref().map_or(index(last.position), |author| author.index);
-    // A recovery skips indexes.
-    let mut skipped = lineage
-        .windows(2)
-        .map(|pair| pair[0].last.saturating_add(1)..pair[1].first)
-        .filter(|gap| !gap.is_empty() && gap.end > end);
-    let is_lost = match EntryAuthor::at(end, lineage) {
-        Some(found) => last.author.as_ref().is_some_and(|author| author.differs_from(&found)),
-        None if skipped.clone().any(|gap| gap.contains(&end)) => true,
+    let mark = last.mark();
+    let is_lost = match mark.standing(lineage) {
+        Standing::Contained => false,
+        Standing::Lost | Standing::Superseded => true,
         // The lineage is too short, or the member runs an older release. Only a recovery gives a reason to doubt.
-        None => {
+        Standing::Unknown => {
             let may_lack =
                 |open: &v1::OpenRecovery| last.position < open.position && !last.is_source_of(open);
             last.author.is_some() && status.recovery.as_ref().is_some_and(may_lack)
         }
     };
-    let is_given_up = status.recovery.is_none() && skipped.any(|gap| gap.end <= index(status.position));
+    let is_given_up = status.recovery.is_none()
+        && skipped(lineage).any(|gap| mark.index < gap.end && gap.end <= index(status.position));
     is_lost && !is_given_up
 }
 

@@ -1,8 +1,8 @@
-//! An open recovery: how far the chunk servers are counted, and its end.
+//! The end of a recovery: an operator gives up what chunk servers keep for a history that the cluster has lost.
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::DfsError;
+use dfs_types::{DfsError, ErrorCode};
 use metadata_core::query;
 
 use crate::pipeline::session::Session;
@@ -13,16 +13,51 @@ impl Session {
         request: v1::EndRecoveryRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let view = self.view().await?;
-        if query::open_recovery(&view)?.is_some_and(|open| open.position == request.position) {
+        let (open, position) = (query::open_recovery(&view)?, view.position().0);
+        let ends_open = open.as_ref().is_some_and(|open| open.position == request.position);
+        if ends_open && !request.open_first {
             self.replicas().may_end_recovery(&view)?;
         }
         drop(view);
+        self.must_have_no_newer_member().await?;
+        if request.open_first {
+            self.replicas().ahead.believe_any();
+            return Ok(v1::CommitPosition { position });
+        }
+        let is_told = |node: &v1::NodeAhead| {
+            request.told.as_ref().is_none_or(|told| told.node_ids.contains(&node.node_id))
+        };
+        if open.is_none() && request.position == 0 && request.told.is_some() {
+            // These nodes have missed the end of a recovery. For the others one must open first.
+            self.parts().consensus.ensure_no_rollback()?;
+            self.replicas().give_up_histories(&self.local()?, |node| is_told(node) && !node.went_back)?;
+            tracing::warn!(nodes = ?request.told, "an operator gave up the chunks that these nodes kept");
+            return Ok(v1::CommitPosition { position });
+        }
         let kind = Kind::EndRecovery(v1::EndRecovery { position: request.position });
         let result = self.propose(&request.mutation, kind).await?;
-        self.replicas().unclaimed.forget();
-        tracing::warn!(
-            "an operator ended the recovery: from now on, chunks that no file refers to are deleted"
-        );
+        if ends_open {
+            self.replicas().give_up_histories(&self.local()?, is_told)?;
+            tracing::warn!(
+                "an operator ended the recovery: from now on, chunks that no file refers to are deleted"
+            );
+        }
         Ok(v1::CommitPosition { position: result.position })
+    }
+
+    /// A member that joined after the older state is in no list here, but the chunk servers know it.
+    async fn must_have_no_newer_member(&self) -> Result<(), DfsError> {
+        let newer = self.parts().consensus.have_newer_metadata(&self.replicas().unknown_members()).await;
+        if newer.is_empty() {
+            return Ok(());
+        }
+        let why = format!(
+            "the chunk servers keep their chunks, because newer metadata runs on {}",
+            newer.join(", ")
+        );
+        let (remedy, steps) = cluster_health::rollback::way_to_newer(&newer);
+        Err(DfsError::new(ErrorCode::FailedPrecondition, why)
+            .with_reason("member_ahead")
+            .with_remedy(format!(": {remedy}"), steps))
     }
 }

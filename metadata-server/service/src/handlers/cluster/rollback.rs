@@ -36,13 +36,14 @@ impl Operations {
     /// Leader only. Some if a rollback is suspected, which the log has then: an index that the lost history has reached.
     async fn record_rollback(&self) -> Result<Option<u64>, DfsError> {
         let consensus = &self.parts.consensus;
-        if self.parts.replicas.ahead.is_empty() && consensus.ensure_no_rollback().is_ok() {
+        if !self.parts.replicas.ahead.shows_rollback() && consensus.ensure_no_rollback().is_ok() {
             return Ok(None);
         }
         let view = consensus.read(deadline()).await?;
         let (reached, is_pending) =
             (self.replicas().reached_by_most_nodes(&view)?, self.has_pending_rollback(&view)?);
         let is_suspected = is_pending || reached.is_some() || !consensus.forked().is_empty();
+        consensus.suspect_members(self.replicas().unknown_members());
         consensus.suspect_rollback(is_suspected);
         if is_suspected && !is_pending && cluster_row(&view)?.feature_level >= RECOVERY_LEVEL {
             self.propose_as_cluster(Kind::BeginRecovery(v1::BeginRecovery::default()), deadline()).await?;
@@ -120,7 +121,9 @@ impl Session {
     pub(super) async fn give_up_member(&self, name: &str) -> Result<(), DfsError> {
         // The member may be the only evidence.
         self.operations.record_rollback().await?;
-        self.parts().consensus.give_up_member(name, self.deadline).await
+        self.parts().consensus.give_up_member(name, self.deadline).await?;
+        self.replicas().ahead.give_up_member(name);
+        Ok(())
     }
 }
 

@@ -146,7 +146,14 @@ impl Session {
 
     pub async fn list_members(&self, _: v1::ListMembersRequest) -> Result<v1::ListMembersResponse, DfsError> {
         let position = self.view().await?.position().0;
-        Ok(v1::ListMembersResponse { members: self.members_message().await, position })
+        let former_members = self.parts().consensus.former_members()?;
+        let lineage = Some(self.parts().consensus.lineage());
+        Ok(v1::ListMembersResponse {
+            members: self.members_message().await,
+            position,
+            former_members,
+            lineage,
+        })
     }
 
     pub async fn add_member(

@@ -77,7 +77,11 @@ impl EnrollmentSession<'_> {
                 "" => String::new(),
                 stored => self.operations.root_to_send(stored),
             },
-            metadata: self.metadata_addresses()?,
+            // The machine may belong to a newer history whose members still run, and must not forget them.
+            metadata: match query::open_recovery(&self.view)? {
+                Some(_) => Vec::new(),
+                None => self.metadata_addresses()?,
+            },
         })
     }
 

@@ -20,12 +20,13 @@ impl Session {
         let mut response = self.replicas().register_node(request, self.deadline).await?;
         if !asks_to_format {
             response.revoked = revoked_since(&self.local()?, 0)?;
+            response.history = Some(self.parts().consensus.history());
         }
         Ok(response)
     }
 
     pub async fn heartbeat(&self, request: v1::HeartbeatRequest) -> Result<v1::HeartbeatResponse, DfsError> {
-        let response = self.replicas().heartbeat(&request)?;
+        let (response, history) = (self.replicas().heartbeat(&request)?, self.parts().consensus.history());
         if !self.operations.leads() {
             // The position may be of the next leader, which would take it for a sign of a rollback.
             return Err(DfsError::new(
@@ -44,6 +45,7 @@ impl Session {
             members: self.parts().consensus.addresses(),
             paused_workers: paused_on(&query::paused_workers(&view)?, node.as_str()),
             idle_since: self.parts().consensus.idle_since().0,
+            history: Some(history),
             ..response
         })
     }

@@ -70,6 +70,15 @@ impl MetadataLog for RaftLog {
     fn term(&self) -> u64 {
         self.consensus.metrics_snapshot().term
     }
+
+    fn lineage(&self) -> Vec<v1::LineageSpan> {
+        self.consensus.lineage().spans
+    }
+
+    fn knows_member(&self, name: &str) -> bool {
+        let is_former = |former: Vec<String>| former.iter().any(|other| other == name);
+        self.consensus.has_member(name) || self.consensus.former_members().is_ok_and(is_former)
+    }
 }
 
 impl NodeSecrets for Keyring {

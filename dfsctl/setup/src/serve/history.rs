@@ -1,0 +1,219 @@
+//! Keeps `serve` from taking older metadata for its own. A disk that was put back starts like any other, and only the other disks can
+//! tell: by the members in their manifest, by their backup, and by what their chunk servers have heard.
+
+use std::path::{Path, PathBuf};
+
+use dfs_client::{Client, v1};
+use dfs_proto::history::Standing;
+use dfs_transfer::backup::{Backup, BackupFolder};
+use dfs_types::{Clock as _, SystemClock};
+
+use super::instance::Instance;
+use super::manifest::{MemberState, Phase};
+use super::start::Poll;
+use crate::dev::conflict;
+use crate::interrupted::quoted;
+use crate::machine::disk_layout::{backup_dir, member_dir};
+use crate::{CliError, format, readiness};
+
+impl Instance {
+    /// Fails if `listed` is from before one of the manifest's members joined. A recovery may have gone back that far on purpose.
+    pub async fn must_know_members(
+        &self,
+        listed: &v1::ListMembersResponse,
+        client: &Client,
+    ) -> Result<(), CliError> {
+        let is_known = |name: &String| {
+            listed.former_members.contains(name) || listed.members.iter().any(|member| member.name == *name)
+        };
+        let unknown: Vec<&str> =
+            self.manifest.members.keys().filter(|name| !is_known(name)).map(String::as_str).collect();
+        // A leader of an older release names no former members.
+        if unknown.is_empty() || listed.lineage.is_none() {
+            return Ok(());
+        }
+        let status = client.status().await?;
+        if status.recovery.is_some() && status.rollback.is_none() {
+            return Ok(());
+        }
+        Err(conflict(format!(
+            "the metadata of {} is from before {} joined",
+            status.leader,
+            unknown.join(", ")
+        )))
+    }
+
+    /// Waits until the leader is one that knows all members. If none comes, the chunk servers show the rollback to the one that leads.
+    pub async fn await_own_history(&mut self, client: &Client) -> Result<(), CliError> {
+        let poll = Poll::begin();
+        while !poll.is_late() {
+            let known = match client.members().await {
+                Ok(listed) => self.must_know_members(&listed, client).await,
+                Err(error) => Err(error.into()),
+            };
+            if known.is_ok() {
+                return self.must_have_all_of_backups(client).await;
+            }
+            poll.wait().await;
+        }
+        Ok(())
+    }
+
+    /// A start would go on from the older state, and lose the files that only the backup has.
+    async fn must_have_all_of_backups(&mut self, client: &Client) -> Result<(), CliError> {
+        let poll = Poll::begin();
+        loop {
+            let Ok(listed) = client.members().await else { return Ok(()) };
+            let lineage = listed.lineage.unwrap_or_default().spans;
+            let Some((backup, folder)) =
+                self.newest_backup(|backup| backup.mark().standing(&lineage) == Standing::Lost)
+            else {
+                return Ok(());
+            };
+            // A member that does not follow this leader may have more than the backup.
+            let is_alone = self.manifest.remote_members().next().is_none();
+            if is_alone && listed.members.iter().all(|member| member.reachable) {
+                return Err(self.older_than(&backup, &folder));
+            }
+            if !is_alone || poll.is_late() {
+                return Ok(());
+            }
+            poll.wait().await;
+        }
+    }
+
+    pub fn newest_backup(&self, is_wanted: impl Fn(&Backup) -> bool) -> Option<(Backup, PathBuf)> {
+        let folders = self.disks.values().map(|disk| backup_dir(&disk.path));
+        let backups = folders.filter_map(|folder| Some((BackupFolder::whole(&folder).ok()?.1, folder)));
+        let own =
+            backups.filter(|(backup, _)| backup.cluster_id == self.manifest.cluster_id && is_wanted(backup));
+        own.max_by_key(|(backup, _)| backup.position)
+    }
+
+    fn older_than(&self, backup: &Backup, folder: &Path) -> CliError {
+        let places = self.member_folders().into_iter().map(|member| member.display().to_string());
+        let message = format!(
+            "the metadata in {} lacks changes that the backup in {} has: a disk was put back, or is from before a restore",
+            places.collect::<Vec<_>>().join(", "),
+            folder.display()
+        );
+        conflict(message).with_hint(format!(
+            "nothing was deleted. If you still have the disk that was in use last, mount that one and start again. Otherwise {}\n\n\
+             Only if you want the older metadata, and accept the loss of the newer files, keep the backup out of the way and start \
+             again:\n\n  {}",
+            self.way_to_backup(backup, folder),
+            set_aside(folder)
+        ))
+    }
+
+    fn way_to_backup(&self, backup: &Backup, folder: &Path) -> String {
+        let mut commands: Vec<_> = self.member_folders().iter().map(|member| set_aside(member)).collect();
+        commands.push(format!("{} --restore {}", self.command(), quoted(&folder.to_string_lossy())));
+        format!(
+            "go on from the backup, which has the {} files of {}. That loses later changes, and what only the present metadata has. \
+             Give the last command your usual options:\n\n  {}",
+            backup.user_files,
+            format::printable(&backup.taken),
+            commands.join("\n  ")
+        )
+    }
+
+    fn member_folders(&self) -> Vec<PathBuf> {
+        let with_data = self.disks.values().filter(|disk| disk.has_member_data());
+        with_data.map(|disk| member_dir(&disk.path)).collect()
+    }
+
+    /// Without options.
+    pub fn command(&self) -> String {
+        let folders: Vec<_> = self.paths.iter().map(|path| quoted(&path.to_string_lossy())).collect();
+        format!("dfsctl serve {}", folders.join(" "))
+    }
+
+    /// After the chunk servers have registered. On one machine the word of a single disk opens a recovery, before a client writes.
+    pub async fn look_for_rollback(&mut self, client: &Client) {
+        let poll = Poll::begin();
+        let status = loop {
+            match client.status().await {
+                Ok(status) if poll.is_late() || !self.awaits_recovery(&status) => break status,
+                // A failure shows in the next status.
+                Ok(status) if status.rollback.is_none() => drop(client.open_recovery().await),
+                Err(_) if poll.is_late() => return,
+                _ => {}
+            }
+            poll.wait().await;
+        };
+        let state = match (&status.rollback, &status.recovery) {
+            (Some(_), _) => "the metadata went back in time, and no write is taken",
+            (None, Some(_)) => {
+                "a recovery is open: the metadata is older than the disks, and no chunk is deleted"
+            }
+            (None, None) if !status.ahead.is_empty() => {
+                "a disk has chunks of metadata that is lost, and keeps them"
+            }
+            (None, None) => return,
+        };
+        self.output.warning(format!("{state}. `dfsctl cluster check` shows the way on"));
+        if status.rollback.is_none() {
+            self.point_to_newer_backup(client).await;
+        }
+    }
+
+    fn awaits_recovery(&self, status: &v1::ClusterStatusResponse) -> bool {
+        match &status.rollback {
+            Some(rollback) => rollback.ahead.is_empty() && rollback.silent.is_empty(),
+            None => !status.nodes_ahead.is_empty() && status.recovery.is_none() && !self.manifest.has_peers,
+        }
+    }
+
+    async fn point_to_newer_backup(&self, client: &Client) {
+        let lineage = client.members().await.ok().and_then(|listed| listed.lineage).unwrap_or_default().spans;
+        let is_newer = |backup: &Backup| {
+            matches!(backup.mark().standing(&lineage), Standing::Lost | Standing::Superseded)
+        };
+        if let Some((backup, folder)) = self.newest_backup(is_newer).filter(|_| !self.manifest.has_peers) {
+            self.output.warning(format!(
+                "{} has changes that the metadata lacks, and `dfsctl cluster end-recovery` deletes their chunks",
+                folder.display()
+            ));
+            let way = format!("To keep them, stop this server and {}", self.way_to_backup(&backup, &folder));
+            way.lines().for_each(|line| self.output.note(line));
+        }
+    }
+
+    /// What a member's `/ready` says of other machines that run this cluster. An error ends a restore, and a start goes on waiting.
+    pub fn heed_other_machines(&mut self, ready: &str) -> Result<bool, CliError> {
+        let body = serde_json::from_str(ready).unwrap_or_default();
+        let (code, said) =
+            (readiness::code(&body, "cluster"), body["reasons"]["cluster"].as_str().unwrap_or_default());
+        let rejoin = format!(
+            "use the other machines, where `dfsctl cluster check` says what to do. To bring this one back, run \
+             `dfsctl cluster token create HOST --replaces {}` there, and the printed `dfsctl join` here with empty folders",
+            self.manifest.machine
+        );
+        let is_restoring = matches!(self.manifest.phase, Phase::Restoring { .. } | Phase::Refilling { .. });
+        let is_alone =
+            self.manifest.own_members().filter(|(_, member)| member.state == MemberState::Voter).count() == 1;
+        let error = match code {
+            Some("member_waits" | "member_outlived") if is_restoring => {
+                let message = "the restore has stopped, because this cluster still runs on other machines, with newer metadata";
+                return Err(conflict(message).with_hint(rejoin));
+            }
+            Some("member_outlived") if is_alone => {
+                conflict("this cluster runs on other machines, with newer metadata than this one has")
+                    .with_hint(rejoin)
+            }
+            Some("member_waits") if is_alone => conflict(format!(
+                "this cluster runs on other machines, and the metadata server here {said} on one of them"
+            )),
+            _ => return Ok(false),
+        };
+        self.report::<()>("leader", Err(error));
+        Ok(true)
+    }
+}
+
+/// The command that renames a folder, to a name that nothing has.
+fn set_aside(folder: &Path) -> String {
+    let former = folder.with_extension(format!("former-{}", SystemClock::new().unix_millis()));
+    format!("mv {} {}", quoted(&folder.to_string_lossy()), quoted(&former.to_string_lossy()))
+}
