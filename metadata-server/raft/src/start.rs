@@ -29,6 +29,7 @@ use super::members::left_out::LeftOut;
 use super::members::membership::Membership;
 use super::members::older_cluster::OlderCluster;
 use super::members::rebuild::awaits_rebuild;
+use super::members::rivals::Rivals;
 use super::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard, gave_up_after_rollback};
 use super::members::rounds;
 use super::members::stale_tail::StaleTail;
@@ -138,6 +139,7 @@ fn greeter(
         cluster: settings.cluster,
         raft_id: identity.raft_id,
         others,
+        rivals: Rivals::default(),
         rollback_guard: RollbackGuard {
             data_dir: settings.data_dir.clone(),
             log: log.clone(),

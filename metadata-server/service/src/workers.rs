@@ -53,6 +53,7 @@ pub const LEADER: WorkerSet = WorkerSet {
         "release",
         "reservations",
         "results",
+        "revocations",
         "signing-keys",
         "stray-shards",
         "tick",

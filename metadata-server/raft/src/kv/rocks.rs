@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::{Bytes, BytesMut};
 use dfs_types::Position;
 use metadata_core::chunk_journal::ChunkJournal;
-use metadata_core::kv::{KvError, KvPair, KvRead, Space, WriteSet};
+use metadata_core::kv::{KvError, KvPair, KvRead, Overlay, Space, WriteSet};
 use metadata_core::rows::successor;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
@@ -484,6 +484,8 @@ impl KvRead for StateDb {
 #[derive(Clone)]
 pub struct StateView {
     inner: Arc<Pinned>,
+    /// Writes that the view shows although the database lacks them.
+    mask: Option<Arc<WriteSet>>,
 }
 
 struct Pinned {
@@ -513,7 +515,13 @@ impl StateView {
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
-        Ok(Self { inner: Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position }) })
+        let inner = Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position });
+        Ok(Self { inner, mask: None })
+    }
+
+    /// `writes` must change no row of a node.
+    pub(crate) fn masked_by(self, writes: WriteSet) -> Self {
+        Self { mask: (!writes.is_empty()).then(|| Arc::new(writes)), ..self }
     }
 
     /// The last position of the last applied entry, or zero if nothing was applied.
@@ -529,6 +537,9 @@ impl StateView {
 
 impl KvRead for StateView {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        if let Some(written) = self.mask.as_ref().and_then(|mask| mask.get(space, key)) {
+            return Ok(written.cloned());
+        }
         let inner = &*self.inner;
         inner.db.hot_rows.get(Some(inner.generation), space, key, || {
             let found = inner.snapshot.get_pinned_cf(inner.db.cf(family(space)), key);
@@ -539,6 +550,14 @@ impl KvRead for StateView {
     fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
         if from >= to || limit == 0 {
             return Ok(Vec::new());
+        }
+        if let Some(mask) = &self.mask {
+            let unmasked = Self { inner: Arc::clone(&self.inner), mask: None };
+            let mut masked = Overlay::new(&unmasked);
+            let writes =
+                mask.range(space, from, to).map(|(key, value)| ((space, key.to_vec()), value.cloned()));
+            masked.absorb(WriteSet { map: writes.collect() });
+            return masked.scan(space, from, to, limit);
         }
         let inner = &*self.inner;
         let rows = |from: &[u8], limit| {

@@ -15,6 +15,7 @@ use crate::api::HELLO_TIMEOUT;
 use crate::members::erase::OwnKeys;
 use crate::members::left_out::LeftOut;
 use crate::members::older_cluster::OlderCluster;
+use crate::members::rivals::Rivals;
 use crate::members::rollback_guard::{AcknowledgedByOthers, RollbackGuard};
 use crate::members::wall_clocks::WallClocks;
 use crate::space::Space;
@@ -40,6 +41,7 @@ pub struct Greeter {
     /// This server leads, and a majority answers it.
     pub leads: Arc<AtomicBool>,
     pub older_cluster: OlderCluster,
+    pub rivals: Rivals,
     /// What is damaged in the databases of this server, once that was seen.
     pub damaged: watch::Receiver<Option<String>>,
 }
@@ -61,26 +63,43 @@ impl Greeter {
     }
 
     pub async fn ask_for_writes(&self, name: &str, address: &str, after: u64) -> Option<v1::ForkWrites> {
-        self.send(name, address, false, Some(after)).await.ok()?.writes
+        let asked = v1::HelloRequest { writes_after: Some(after), ..Default::default() };
+        self.send(name, address, asked).await.ok()?.writes
+    }
+
+    /// Returns the revocations that the member has stored afterwards.
+    pub async fn tell_revocations(
+        &self,
+        name: &str,
+        address: &str,
+        list: &v1::HeldRevocations,
+    ) -> Option<v1::HeldRevocations> {
+        let asked = v1::HelloRequest { revocations: Some(list.clone()), ..Default::default() };
+        self.send(name, address, asked).await.ok()?.revocations
     }
 
     /// Asks the server called `name` at `address`. Its certificate must have that name. Whatever it answers changes
     /// nothing here.
     pub async fn ask(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
-        self.send(name, address, false, None).await
+        self.send(name, address, v1::HelloRequest::default()).await
     }
 
     /// The same for a server that is or was a member. It hears whether this one leads the cluster.
     pub async fn call(&self, name: &str, address: &str) -> Result<v1::HelloResponse, DfsError> {
-        self.send(name, address, self.leads.load(Ordering::Relaxed), None).await
+        let asked = v1::HelloRequest {
+            leads: self.leads.load(Ordering::Relaxed),
+            revocations_digest: self.keys.state.revocations.digest(),
+            ..Default::default()
+        };
+        self.send(name, address, asked).await
     }
 
+    /// Adds to `asked` what this server says of itself.
     async fn send(
         &self,
         name: &str,
         address: &str,
-        leads: bool,
-        writes_after: Option<u64>,
+        asked: v1::HelloRequest,
     ) -> Result<v1::HelloResponse, DfsError> {
         let known_span = self.keys.state.lineage.lock().known_span();
         let mut request = Request::new(v1::HelloRequest {
@@ -88,10 +107,10 @@ impl Greeter {
             cluster_id: self.cluster.to_vec().into(),
             raft_id: self.raft_id,
             founding: self.keys.state.founding(),
-            leads,
             known_span,
-            writes_after,
+            is_rival: self.rivals.claims(name),
             damaged: self.damaged.borrow().is_some(),
+            ..asked
         });
         request.set_timeout(HELLO_TIMEOUT);
         let mut client = self.peers.client(name, address)?;

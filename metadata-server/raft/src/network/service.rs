@@ -404,6 +404,11 @@ impl RaftRpc for RaftService {
         if is_itself && let Some((node, peer)) = membership.get_node(&caller).zip(peer) {
             local.greeter.peers.note_caller(&node.address, peer);
         }
+        if let Some(revocations) = request.revocations.filter(|_| is_itself) {
+            local.greeter.store_revocations(revocations).await.map_err(|error| to_status(&error))?;
+        }
+        let held = &local.state.revocations;
+        let revocations = (request.revocations_digest != held.digest()).then(|| (*held.list()).clone());
         if request.damaged && is_itself {
             let members = Arc::clone(&local.membership);
             tokio::spawn(async move { members.remove_damaged_voter(caller).await });
@@ -414,6 +419,17 @@ impl RaftRpc for RaftService {
                 tracing::info!(caller = %name, "a member of a cluster calls this server, so it forms no new one");
             }
             local.greeter.left_out.called();
+        }
+        // A server that was a member here cannot claim this one: this history has gone on without it.
+        let is_unknown =
+            || local.state.former_members().is_ok_and(|former| !former.contains_key(name.as_str()));
+        if request.is_rival
+            && caller_is_no_member
+            && !fences_caller
+            && membership.nodes().all(|(_, node)| node.name != name.as_str())
+            && is_unknown()
+        {
+            local.greeter.rivals.called_by(name.as_str());
         }
         let founding = local.state.founding();
         let from_outside = request.leads && caller_is_no_member;
@@ -448,6 +464,7 @@ impl RaftRpc for RaftService {
             fences_caller,
             knows_fork: !guard.evidence.forked().is_empty(),
             changed_index,
+            revocations,
             writes,
             last_log_leader: last.map_or(0, |last| last.leader_id.node_id),
             inconsistencies: local.state.inconsistencies(),

@@ -5,4 +5,5 @@ pub mod fork_writes;
 pub mod index_line;
 pub mod lost_majority;
 pub mod new_group;
+pub mod revocations;
 pub mod rollback;

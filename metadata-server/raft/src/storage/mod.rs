@@ -5,6 +5,7 @@ pub mod erasure;
 pub mod exports;
 pub mod files;
 pub mod hash_history;
+pub mod held_revocations;
 pub mod identity;
 pub mod install;
 pub mod lineage;

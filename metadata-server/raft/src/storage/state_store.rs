@@ -30,6 +30,7 @@ use tokio::sync::watch;
 use super::exports::{self, Exports};
 use super::files;
 use super::hash_history::HashHistory;
+use super::held_revocations::HeldRevocations;
 use super::identity::DirectoryLock;
 use super::lineage::{Lineage, SharedLineage};
 use super::log_store::PurgeGate;
@@ -94,6 +95,8 @@ pub struct StateStore {
     pub hashes: HashHistory,
     /// Likewise.
     pub lineage: SharedLineage,
+    /// Views show their effect, and the database does not.
+    pub revocations: HeldRevocations,
     /// The last view that was given out. Calls share it until something is applied.
     latest: Mutex<Option<StateView>>,
     /// Numbers for new directories.
@@ -205,6 +208,7 @@ impl StateStore {
             progress: watch::Sender::new(Progress { applied, changed: applied, ..Default::default() }),
             hashes: HashHistory::default(),
             lineage,
+            revocations: HeldRevocations::open(root),
             latest: Mutex::default(),
             next: AtomicU64::new(number + 1),
             arriving: Arriving::default(),
@@ -295,8 +299,16 @@ impl StateStore {
             return Ok(view.clone());
         }
         let view = StateView::pin(self.db(), |get| Ok(position(row(get(APPLIED)?, "applied")?)))?;
+        let view = self.revocations.mask(view)?;
         *latest = Some(view.clone());
         Ok(view)
+    }
+
+    /// Blocks. Every later view shows them.
+    pub fn merge_revocations(&self, list: v1::HeldRevocations) -> io::Result<()> {
+        self.revocations.merge(list)?;
+        *self.latest() = None;
+        Ok(())
     }
 
     pub(super) fn latest(&self) -> MutexGuard<'_, Option<StateView>> {

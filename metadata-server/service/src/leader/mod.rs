@@ -152,9 +152,15 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     chore!("results", housekeeping::forget_results);
     chore!("changes", housekeeping::forget_changes);
     chore!("state-scrub", scrub::step);
+    chore!("revocations", log_revocations);
     chore!("rebuild", rebuild::step);
     chore!("health", health::step);
     chore!("gauges", measure);
+}
+
+/// Those that were held during a rollback.
+async fn log_revocations(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
+    Ok(timing.replicas.again_if(operations.log_held_revocation().await?))
 }
 
 /// What only the leader can tell, for the metrics.

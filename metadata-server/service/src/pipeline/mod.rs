@@ -8,6 +8,7 @@
 //! - `copy_batch`: several copies of one caller in one call.
 //! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
 //!   `retries`: tells a retry from another request under the same id.
+//!   `revocations`: the commands that are taken during a rollback.
 //! - [`recorded`]: records each operation for the audit log.
 //! - `user_places`: how much of this server one user can take. `strangers`: how much anonymous callers can change.
 //!   [`request_memory`]: the memory budgets of users and of administrators.
@@ -28,6 +29,7 @@ mod operation;
 mod read_barrier;
 mod read_batch;
 mod retries;
+mod revocations;
 mod second_cluster;
 mod strangers;
 mod user_places;

@@ -201,6 +201,9 @@ impl Session {
         let touch = self.touch(&kind);
         let command = self.command(mutation, kind)?;
         self.parts().pipeline.anonymous_changes.take(self.viewer()?, self.operations.now())?;
+        if let Some(outcome) = self.despite_rollback(&command).await {
+            return outcome;
+        }
         let result = self.parts().consensus.propose(command, self.deadline).await?;
         self.changed(touch, &result);
         Ok(result)

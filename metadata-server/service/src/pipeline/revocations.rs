@@ -1,0 +1,169 @@
+//! Which commands are taken during a rollback, and how they reach the log afterwards. `raft/src/recovery/revocations.rs` holds them
+//! meanwhile.
+
+use std::time::Duration;
+
+use dfs_proto::v1;
+use dfs_proto::v1::command::Kind;
+use dfs_types::limits::DEFAULT_DEADLINE_MS;
+use dfs_types::{DfsError, ErrorCode, PrincipalId, Step};
+use metadata_core::authz::has_expired;
+use metadata_core::query;
+use tokio::time::Instant;
+
+use super::Operations;
+use super::session::Session;
+
+/// A held command is decided again until the log has it, so it would lapse with the credential of its caller.
+const LEAST_CREDENTIAL_DAYS: u64 = 7;
+
+/// Whether the command can only take access away, in whichever state it is applied.
+fn is_revocation(kind: &Kind) -> bool {
+    match kind {
+        Kind::RevokeCredential(_)
+        | Kind::EndSessions(_)
+        | Kind::RemoveLink(_)
+        | Kind::EndFolderLink(_)
+        | Kind::Unpublish(_)
+        | Kind::RemovePrincipal(_) => true,
+        Kind::SetPrincipal(set) => set.disabled == Some(true) && set.role() == v1::Role::Unspecified,
+        Kind::SetMembership(set) => !set.member,
+        Kind::SetPermission(set) => set.actions == 0,
+        Kind::SetFolderGrant(set) => set.actions == 0,
+        Kind::ForbidStrangers(set) => set.forbidden,
+        _ => false,
+    }
+}
+
+/// What works in place of a command that may be meant to take access away, and is not held.
+fn alternative(kind: &Kind) -> Option<&'static str> {
+    match kind {
+        Kind::SetPrincipal(_)
+        | Kind::SetPassword(_)
+        | Kind::LinkIdentity(_)
+        | Kind::PutInvitation(_)
+        | Kind::PutCredential(_)
+        | Kind::PutS3Key(_)
+        | Kind::SetPermission(_)
+        | Kind::SetFolderGrant(_)
+        | Kind::SetBucket(_)
+        | Kind::SetBucketAccess(_)
+        | Kind::SetFileAccess(_)
+        | Kind::SetWebsite(_)
+        | Kind::SetLink(_)
+        | Kind::SetLinkPolicy(_) => Some(
+            "Until then, access can only be ended altogether: with `dfsctl apikey revoke`, `dfsctl s3key revoke`, `dfsctl user disable`, \
+             `dfsctl bucket unshare`, `dfsctl share rm`, `dfsctl ipfs unpublish` or `dfsctl cluster public-access forbid`",
+        ),
+        Kind::RevokeCertificate(_) | Kind::DropJoinToken(_) => Some(
+            "Until then, only a firewall keeps a machine out. Keys, users, links and publications can be revoked",
+        ),
+        _ => None,
+    }
+}
+
+impl Session {
+    /// What becomes of a command while a rollback keeps the log from taking writes. None: it is to be proposed as usual.
+    pub(super) async fn despite_rollback(
+        &self,
+        command: &v1::Command,
+    ) -> Option<Result<v1::CommandResult, DfsError>> {
+        let kind = command.kind.as_ref()?;
+        let alternative = alternative(kind);
+        if !is_revocation(kind) && alternative.is_none() {
+            return None;
+        }
+        let consensus = &self.parts().consensus;
+        let refusal = consensus.ensure_no_rollback().err()?;
+        if !is_revocation(kind) {
+            return Some(Err(refusal.with_remedy(format!(". {}", alternative?), [])));
+        }
+        if let Err(error) = self.ensure_lasting_credential(kind, &refusal) {
+            return Some(Err(error));
+        }
+        // A lease is of one history.
+        let command =
+            v1::Command { lease_id: Default::default(), trace_parent: Default::default(), ..command.clone() };
+        Some(Box::pin(consensus.hold_revocation(command, self.is_admin(), self.deadline)).await)
+    }
+
+    fn ensure_lasting_credential(&self, kind: &Kind, refusal: &DfsError) -> Result<(), DfsError> {
+        let view = self.local()?;
+        let (mut later, ahead) = (query::clock(&view)?, LEAST_CREDENTIAL_DAYS * 86_400_000);
+        later.cluster_ms += ahead;
+        later.unix_ms += ahead;
+        let ends = query::credential(&view, self.viewer()?.credential())?
+            .is_some_and(|row| has_expired(&row, &later));
+        if !ends || matches!(kind, Kind::EndSessions(v1::EndSessions { all: false })) {
+            return Ok(());
+        }
+        let why = format!(
+            "the metadata went back in time, so a revocation needs a credential that is valid for {LEAST_CREDENTIAL_DAYS} more days"
+        );
+        Err(DfsError::new(ErrorCode::FailedPrecondition, why)
+            .with_reason(&refusal.advice().reason)
+            .with_remedy(
+                ": use an API key that does not expire, or ask an administrator",
+                [Step::new("manual", &[])],
+            ))
+    }
+}
+
+impl Operations {
+    /// Leader only: proposes the next held revocation, once writes are taken again. Returns whether it did.
+    pub(crate) async fn log_held_revocation(&self) -> Result<bool, DfsError> {
+        let consensus = &self.parts.consensus;
+        let Some((id, mut command)) = consensus.next_held_revocation() else { return Ok(false) };
+        let deadline = Instant::now() + Duration::from_millis(DEFAULT_DEADLINE_MS);
+        let view = consensus.read(deadline).await?;
+        if consensus.ensure_no_rollback().is_err() || self.has_pending_rollback(&view)? {
+            return Ok(false);
+        }
+        command.seen_position = view.position().0;
+        if let Some(Kind::RemovePrincipal(v1::RemovePrincipal { principal_id })) = command.kind.clone() {
+            // In the newer state the user may own buckets, which must not lose their owner.
+            let user = PrincipalId::from_slice(&principal_id)?;
+            let owned = tokio::task::spawn_blocking(move || query::first_bucket_of(&view, user)).await;
+            if let Some(bucket) =
+                owned.map_err(|panic| DfsError::new(ErrorCode::Internal, panic.to_string()))??
+            {
+                tracing::warn!(%user, bucket, "a user who was removed during a rollback owns a bucket, and is disabled instead");
+                let disable = v1::SetPrincipal { principal_id, disabled: Some(true), ..Default::default() };
+                command.kind = Some(Kind::SetPrincipal(disable));
+            }
+        }
+        let v1::Asked { operation, path, details, .. } = command.asked.clone().unwrap_or_default();
+        match consensus.propose(command, deadline).await {
+            Ok(_) => tracing::info!(operation, path, details, "a revocation from a rollback is in the log"),
+            // Usually this state had it already.
+            Err(error) if error.code.is_not_found() => {
+                tracing::info!(operation, path, details, %error, "a revocation from a rollback finds nothing to end");
+            }
+            Err(error) if is_refusal(&error) && consensus.ensure_no_rollback().is_ok() => tracing::error!(
+                operation,
+                path,
+                details,
+                %error,
+                "the state that was kept refuses a revocation from a rollback: repeat it if it is still wanted"
+            ),
+            Err(error) => return Err(error),
+        }
+        consensus.release_revocation(id, self.position()).await.map(|()| true)
+    }
+}
+
+/// Whether another try would end alike.
+fn is_refusal(error: &DfsError) -> bool {
+    use ErrorCode::{
+        AlreadyExists, FailedPrecondition, InvalidArgument, LimitExceeded, PermissionDenied, Unauthenticated,
+    };
+    matches!(
+        error.code,
+        Unauthenticated
+            | PermissionDenied
+            | FailedPrecondition
+            | InvalidArgument
+            | AlreadyExists
+            | LimitExceeded
+    )
+}
