@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, v1};
 use dfsctl_kit::expiry::Expiry;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
@@ -141,6 +142,7 @@ pub(crate) async fn run(args: ApiKeyArgs, context: &Context) -> Result<(), CliEr
 
 pub(crate) async fn revoke(key: &v1::ApiKeyInfo, client: &Client, context: &Context) -> Result<(), CliError> {
     let done = client.revoke_api_key(&key.credential_id).await?;
+    held_revocation::warn(done.position, context.output);
     let value = json!({ "credential_id": format::id(&key.credential_id), "position": done.position });
     context.output.result(&value, || format!("{} ({}) is revoked", key.label, key.user))
 }

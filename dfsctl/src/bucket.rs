@@ -7,6 +7,7 @@ use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
 use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_text};
@@ -363,7 +364,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             show(&client.share_bucket(&bucket, &with, actions).await?, context)
         }
         BucketCommand::Unshare { bucket, with } => {
-            show(&client.share_bucket(&bucket, &with, 0).await?, context)
+            let bucket = client.share_bucket(&bucket, &with, 0).await?;
+            held_revocation::warn(bucket.position, context.output);
+            show(&bucket, context)
         }
         BucketCommand::Policy { bucket, set, clear } => {
             if set.is_some() || clear {

@@ -3,6 +3,7 @@
 use admin_json::Dialect;
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use dfs_types::Actions;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::access_level::actions_name;
@@ -95,6 +96,7 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
                     folder.bucket
                 )));
             }
+            held_revocation::warn(response.position, context.output);
             context
                 .output
                 .result(&grant_json(&grant), || format::printable(&format!("ended {}", describe(&grant))))

@@ -2,6 +2,7 @@
 
 use dfs_client::{Client, DfsError, ErrorCode, InvitationOptions};
 use dfsctl_kit::expiry::Expiry;
+use dfsctl_kit::held_revocation;
 use serde_json::json;
 
 use crate::user::Role;
@@ -62,6 +63,7 @@ pub(crate) async fn uninvite(name: &str, client: &Client, context: &Context) -> 
             .with_hint(format!("if the wrong person has used it: `dfsctl user disable {name}`")));
     };
     let done = client.revoke_api_key(&invitation.credential_id).await?;
+    held_revocation::warn(done.position, context.output);
     let value = json!({ "name": name, "position": done.position });
     context.output.result(&value, || format!("the invitation of {name} is revoked"))
 }

@@ -10,6 +10,7 @@ use dfs_client::{Client, DfsError, ErrorCode, LinkOptions, NewLink, v1};
 use dfs_types::CredentialId;
 use dfs_types::limits::GIB;
 use dfsctl_kit::expiry::Expiry;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::file::address::Address;
@@ -198,7 +199,7 @@ pub(crate) async fn run(args: ShareArgs, context: &Context) -> Result<(), CliErr
                 ));
             }
             for link in &links {
-                client.remove_link(&link.link_id).await?;
+                held_revocation::warn(client.remove_link(&link.link_id).await?.position, context.output);
             }
             context.output.result(&list_json(&links), || {
                 let lines = links.iter().map(|link| format!("removed a link for {}", shown(link)));
@@ -250,6 +251,7 @@ async fn remove_below(client: &Client, folder: &Address, context: &Context) -> R
         return Err(CliError::from(DfsError::new(ErrorCode::NotFound, message))
             .with_hint("without -r this removes a link to a file"));
     }
+    held_revocation::warn_during_rollback(client, context.output).await;
     let mut value = list_json(&links.ended);
     value["grants"] = grants_json(&links.ended_grants).into();
     context.output.result(&value, || links.ended_lines().join("\n"))?;

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use dfs_client::config::login_file;
 use dfs_client::{Client, Config, ErrorCode, Session, v1};
+use dfsctl_kit::held_revocation;
 use serde_json::json;
 
 use crate::{CliError, Context, format, password};
@@ -138,7 +139,7 @@ pub(crate) async fn logout(args: LogoutArgs, context: &Context) -> Result<(), Cl
     match client.log_out(args.everywhere).await {
         // The session has ended already. Others may not have, so with --everywhere this is a failure.
         Err(error) if error.code == ErrorCode::Unauthenticated && !args.everywhere => {}
-        ended => drop(ended?),
+        ended => held_revocation::warn(ended?.position, context.output),
     }
     Session::remove(&file)?;
     let user = session.map(|session| session.user.clone());

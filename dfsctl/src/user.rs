@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Subcommand, ValueEnum};
 use dfs_client::{Client, v1};
 use dfsctl_kit::countdown::Countdown;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::key_file::KeyFile;
@@ -138,6 +139,7 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
         }
         UserCommand::Disable { name } => {
             let user = client.set_principal(&name, None, Some(true)).await?;
+            held_revocation::warn(user.position, context.output);
             context.output.result(&user_json(&user), || {
                 format!("{name} is locked out. What chunk servers were allowed to send before ends within a minute")
             })
@@ -222,6 +224,7 @@ async fn remove(
         countdown.announce(context, &plan).await?;
     }
     let done = client.remove_principal(name).await?;
+    held_revocation::warn(done.position, context.output);
     context
         .output
         .result(&json!({ "name": name, "position": done.position }), || format!("{name} is removed"))
@@ -356,7 +359,8 @@ async fn change(
     context: &Context,
 ) -> Result<(), CliError> {
     for user in users {
-        client.set_membership(group, user, member).await?;
+        let done = client.set_membership(group, user, member).await?;
+        held_revocation::warn(done.position, context.output);
     }
     let word = if member { "in the group" } else { "no longer in the group" };
     let value = json!({ "group": group, "users": users, "member": member });

@@ -5,6 +5,7 @@ pub mod context;
 pub mod countdown;
 pub mod expiry;
 pub mod flag_values;
+pub mod held_revocation;
 pub mod interrupted;
 pub mod key_file;
 pub mod known_servers;

@@ -2,6 +2,7 @@
 
 use dfs_client::v1::{ListPublicationsRequest, PublicationInfo, UnpublishRequest};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Progress, StillPublished};
+use dfsctl_kit::held_revocation;
 use ipfs_content::{Cid, Profile, publish_file, publish_folder};
 use ipfs_format::digest_of;
 use serde_json::json;
@@ -126,6 +127,7 @@ pub(crate) async fn unpublish(args: UnpublishArgs, context: &Context) -> Result<
         let what = if ended == 1 { "1 publication".to_owned() } else { format!("{ended} publications") };
         format!("ended {what} of {}", format::printable(&name))
     })?;
+    held_revocation::warn_during_rollback(&client, context.output).await;
     print_still_published(&still, context.output);
     pin::note_unpublished(&client, &paths, context).await;
     context.output.note("copies that others have fetched stay where they are");

@@ -5,7 +5,7 @@ use dfs_client::{Client, v1};
 use dfsctl_kit::countdown::Countdown;
 use serde_json::{Value, json};
 
-use super::join;
+use super::{join, revived_access};
 use crate::{CliError, Context, format};
 
 /// Members that have the same writes are named together.
@@ -63,7 +63,11 @@ pub(super) async fn give_up_member(
     let v1::Rollback { mut ahead, silent, .. } = status.rollback.unwrap_or_default();
     ahead.retain(|fork| fork.member == name);
     let is_newer = !ahead.is_empty() || silent.iter().any(|silent| silent == name);
-    let Some(member) = status.members.iter().find(|member| member.name == name && is_newer) else {
+    let address = match status.members.iter().find(|member| member.name == name) {
+        Some(member) => Some(member.address.as_str()),
+        None => status.unknown_members.iter().any(|unknown| unknown == name).then_some("HOST:PORT"),
+    };
+    let Some(address) = address.filter(|_| is_newer) else {
         return Err(CliError::failed(format!(
             "{name} is no member that may have newer metadata than the leader"
         ))
@@ -86,8 +90,8 @@ pub(super) async fn give_up_member(
     let members = client.give_up_member(name).await.map_err(join::with_hint)?;
     context.output.note(format!(
         "`dfsctl cluster check` shows when writes go on. To use {name} again after that, start it and run \
-         `dfsctl cluster members add {name} {}`",
-        member.address
+         `dfsctl cluster members add {name} {address}`"
     ));
+    context.output.note(format!("\n{}\n", revived_access::notice("dfsctl", revived_access::SNAPSHOT)));
     Ok(members)
 }

@@ -14,6 +14,7 @@ pub mod join;
 mod recover;
 pub mod restore;
 pub(crate) mod restore_steps;
+pub(crate) mod revived_access;
 mod status;
 pub mod token;
 pub(crate) mod topology;
@@ -22,6 +23,7 @@ mod workers;
 use clap::Subcommand;
 use dfs_client::v1;
 use dfsctl_kit::countdown::Countdown;
+use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
@@ -200,7 +202,7 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
             let forbidden = match command {
                 Some(command) => {
                     let forbid = matches!(command, PublicAccessCommand::Forbid);
-                    client.forbid_strangers(forbid).await?;
+                    held_revocation::warn(client.forbid_strangers(forbid).await?.position, context.output);
                     forbid
                 }
                 None => client.status().await?.strangers_forbidden,

@@ -8,7 +8,7 @@ use dfs_client::{Client, DfsError, ErrorCode, v1};
 use dfsctl_kit::countdown::Countdown;
 use serde_json::json;
 
-use super::dropped_writes;
+use super::{dropped_writes, revived_access};
 use crate::{CliError, Context, Exit, format, table};
 
 /// The server starts again on its new files, and is elected by itself.
@@ -263,9 +263,10 @@ fn done(best: &Left, files: u64) -> String {
         "{name} is a working cluster by itself, with {files} files. {}\n\n\
          It is the only copy of the metadata now. Add all others again, also those that still run.{first}:\n{}\n\n\
          Then `dfsctl cluster fsck` lists files whose content is incomplete. Chunk servers delete nothing until you say\n\
-         `dfsctl cluster end-recovery`: do so when no disk of a lost server and no newer backup will turn up any more.",
+         `dfsctl cluster end-recovery`: do so when no disk of a lost server and no newer backup will turn up any more.\n\n{}",
         may_be_missing(best),
         again.join("\n"),
+        revived_access::notice("dfsctl", revived_access::EARLIER_STATE),
     )
 }
 

@@ -22,7 +22,7 @@ use transport::{Dialer, Expect, Role, Tls};
 
 use super::content_report::{add_fields, list_snapshots, restore_chunks};
 use super::recover::is_denied;
-use super::{join, restore_steps, topology};
+use super::{join, restore_steps, revived_access, topology};
 use crate::progress::Bar;
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, Exit, format};
@@ -112,8 +112,9 @@ pub async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliError> {
             "{}\n\n\
              Chunk servers are being looked through; `dfsctl cluster status` says on how many that is done. Then\n\
              `dfsctl cluster fsck` lists files whose content was deleted after the backup. What was written after it is\n\
-             kept on the chunk servers until you say `dfsctl cluster end-recovery`: wait with that while a newer backup may turn up.",
+             kept on the chunk servers until you say `dfsctl cluster end-recovery`: wait with that while a newer backup may turn up.\n\n{}",
             restored.sentence(),
+            revived_access::notice("dfsctl", revived_access::BACKUP),
         )
     })
 }
@@ -173,8 +174,9 @@ async fn restore_content(args: &RestoreArgs, own: &Client, context: &Context) ->
     }
     await_chunk_servers(own, args.replace_nodes, &context.output).await?;
     let text = format!(
-        "\n{}\nCheck it with `dfsctl cluster fsck`, then run `dfsctl cluster end-recovery`.",
-        restored.sentence()
+        "\n{}\nCheck it with `dfsctl cluster fsck`, then run `dfsctl cluster end-recovery`.\n\n{}",
+        restored.sentence(),
+        revived_access::notice("dfsctl", revived_access::BACKUP)
     );
     restore_chunks(repository, own, json!(restored), &text, context.output).await
 }

@@ -27,7 +27,7 @@ use super::plan::MachinePlan;
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, write_public};
 use super::{disk_members, key_command, renew, self_join};
-use crate::cluster::{self, restore_steps, token};
+use crate::cluster::{self, restore_steps, revived_access, token};
 use crate::pki::kit::RecoveryKit;
 use crate::pki::split_address;
 use crate::{CliError, Context, Exit, format, text_file};
@@ -184,6 +184,7 @@ pub(super) async fn run(
     let backups = cluster::backup::set_up(&client, &kit, output).await;
     cluster::backup::follow_layout(on_disks.layout.as_ref(), &client, output).await?;
     staged.finish()?;
+    let protection = crate::machine::protection::describe_settled(on_disks.layout.as_ref(), &client).await;
 
     let value = json!({
         "cluster_id": cluster.to_string(),
@@ -198,14 +199,18 @@ pub(super) async fn run(
     });
     output.result(&value, || {
         let mut parts = vec![format!(
-            "Cluster {cluster} runs on this machine as it was at {}, with {} files.\nIts users and keys are those of that time: revoke \
-             again what you have revoked since.",
+            "Cluster {cluster} runs on this machine as it was at {}, with {} files.",
             format::printable(&source.backup.taken),
             status.files
         )];
+        parts.push(revived_access::notice("dfsctl", revived_access::BACKUP));
         parts.extend((!servers.is_empty()).then(|| server_table(&servers)));
-        parts.extend(added.iter().map(|name| format!("{name} still ran, and is a member again. Its machine needs no join.")));
-        parts.extend(on_disks.layout.map(|layout| layout.describe()));
+        parts.extend(
+            added
+                .iter()
+                .map(|name| format!("{name} still ran, and is a member again. Its machine needs no join.")),
+        );
+        parts.extend(protection);
         parts.push(backups);
         parts.extend(tokens.iter().map(|token| token.instructions(&suggested_disks)));
         parts.extend(restore_steps::next(&status, &enrollment));
