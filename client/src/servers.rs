@@ -125,6 +125,11 @@ impl Servers {
         self.seen.fetch_max(position, Ordering::Relaxed);
     }
 
+    /// The cluster went back in time to this position. It refuses changes from a caller that has seen a later one.
+    pub fn went_back_to(&self, position: u64) {
+        self.seen.store(position, Ordering::Relaxed);
+    }
+
     /// A try found no server, or one that is no member.
     pub fn silence(&self) {
         let configured = self.configured.len();

@@ -45,6 +45,14 @@ impl Watcher {
         self
     }
 
+    /// The `history` of the page that gave the cursor. Without it, a cluster that went back in time takes the cursor for its own
+    /// once its log has passed that position again. The watcher keeps that of later pages by itself.
+    #[must_use]
+    pub fn with_history(mut self, history: Option<v1::HistoryMark>) -> Self {
+        self.request.history = history;
+        self
+    }
+
     /// Pages also have S3's `events`, and at most about 100 changes. Servers of release 0.9 ignore this.
     #[must_use]
     pub fn with_events(mut self) -> Self {
@@ -64,7 +72,8 @@ impl Watcher {
     /// if it is canceled or fails: the next call goes on from the same cursor.
     ///
     /// # Errors
-    /// `cursor_expired`: changes are missing, so watch from now on and list again. `bucket_not_found` or `permission_denied`:
+    /// `cursor_expired`: changes are missing, so watch from now on and list again. With the reason `rollback_suspected`, no feed
+    /// is served until an operator has acted. `bucket_not_found` or `permission_denied`:
     /// the caller may not list the prefix any more.
     pub async fn next(&mut self) -> Result<v1::ListChangesResponse> {
         self.wait().await;
@@ -87,7 +96,15 @@ impl Watcher {
     /// As [`next`](Self::next).
     pub async fn read(&mut self) -> Result<v1::ListChangesResponse> {
         self.idle_until = None;
+        let rpc = &self.client.inner.rpc;
+        let seen = rpc.servers.seen();
         let page = self.client.ask(self.request.clone()).await?;
+        // The read is linearizable.
+        if page.position < seen {
+            rpc.servers.went_back_to(page.position);
+            rpc.hints.forget_positions();
+        }
+        self.request.history = page.history.or(self.request.history);
         (self.request.after, self.request.since_unix_ms) = (Some(page.cursor), None);
         if !page.more {
             self.idle_until = Some(Instant::now() + POLL_INTERVAL);

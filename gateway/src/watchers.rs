@@ -64,25 +64,26 @@ impl Watchers {
         // A task of its own, because a read in a body that is not polled would keep its permit.
         let (sender, pages) = mpsc::channel(1);
         tokio::spawn(Arc::clone(self).run(watcher, slot, sender));
-        let later = stream::unfold((pages, first.cursor), move |(mut pages, mut cursor)| async move {
-            let next = timeout(heartbeat, async {
-                loop {
-                    match pages.recv().await {
-                        Some(Ok(ListChangesResponse { changes, events, cursor: advanced, .. }))
-                            if changes.is_empty() && events.is_empty() =>
-                        {
-                            cursor = advanced
+        let later =
+            stream::unfold((pages, (first.cursor, first.history)), move |(mut pages, mut last)| async move {
+                let next =
+                    timeout(heartbeat, async {
+                        loop {
+                            match pages.recv().await {
+                                Some(Ok(ListChangesResponse {
+                                    changes, events, cursor, history, ..
+                                })) if changes.is_empty() && events.is_empty() => last = (cursor, history),
+                                other => break other,
+                            }
                         }
-                        other => break other,
-                    }
-                }
+                    });
+                let next = next.await.unwrap_or_else(|_| {
+                    let (cursor, history) = last;
+                    Some(Ok(ListChangesResponse { cursor, history, ..Default::default() }))
+                })?;
+                last = next.as_ref().map_or(last, |page| (page.cursor, page.history));
+                Some((next, (pages, last)))
             });
-            let next = next
-                .await
-                .unwrap_or_else(|_| Some(Ok(ListChangesResponse { cursor, ..Default::default() })))?;
-            cursor = next.as_ref().map_or(cursor, |page| page.cursor);
-            Some((next, (pages, cursor)))
-        });
         Ok(stream::iter([Ok(first)]).chain(later).boxed())
     }
 

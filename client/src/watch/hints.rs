@@ -11,7 +11,7 @@ use dfs_proto::changes::{AWAIT_CHANGE_LIMIT, MAX_AWAITED_FEEDS};
 use dfs_proto::status::from_status;
 use dfs_proto::{codec, v1};
 use dfs_types::{DfsError, ErrorCode};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 
@@ -25,7 +25,22 @@ const PATH_FOR_USERS: &str = "/dfs.v1.Watch/AwaitChange";
 const GATHER: Duration = Duration::from_millis(10);
 
 #[derive(Default)]
-pub(crate) struct ChangeHints(Mutex<WatchedFeeds>);
+pub(crate) struct ChangeHints {
+    watched: Mutex<WatchedFeeds>,
+    /// The leader has not reached a position that this client has seen, so every watcher must read.
+    went_back: Notify,
+}
+
+impl ChangeHints {
+    fn watched(&self) -> MutexGuard<'_, WatchedFeeds> {
+        self.watched.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// After a rollback they lie ahead of every cursor.
+    pub(super) fn forget_positions(&self) {
+        self.watched().feeds.values().for_each(|(_, newest)| _ = newest.send_replace(0));
+    }
+}
 
 #[derive(Default)]
 struct WatchedFeeds {
@@ -35,7 +50,7 @@ struct WatchedFeeds {
 }
 
 fn watched(client: &Client) -> MutexGuard<'_, WatchedFeeds> {
-    client.inner.rpc.hints.0.lock().unwrap_or_else(PoisonError::into_inner)
+    client.inner.rpc.hints.watched()
 }
 
 pub(super) struct Subscription {
@@ -63,8 +78,11 @@ impl Subscription {
 
     pub async fn changed_after(&mut self, cursor: u64) {
         if let Some(newest) = &mut self.newest {
-            // The sender stays as long as it has a subscription.
-            let _ = newest.wait_for(|newest| *newest > cursor).await;
+            tokio::select! {
+                // The sender stays as long as it has a subscription.
+                _ = newest.wait_for(|newest| *newest > cursor) => {}
+                () = self.client.inner.rpc.hints.went_back.notified() => {}
+            }
         }
     }
 }
@@ -102,6 +120,9 @@ async fn keep_polling(client: Client) {
             }
             Err(error) => {
                 tracing::debug!(address, code = %error.code, error = %error.message, "no hints of changes");
+                if error.code == ErrorCode::CursorExpired {
+                    client.inner.rpc.hints.went_back.notify_waiters();
+                }
                 failures += 1;
                 let is_refused = !error.is_retryable() || error.code == ErrorCode::Overloaded;
                 sleep(if is_refused && failures >= servers.count() { LATE } else { backoff.pause() }).await;

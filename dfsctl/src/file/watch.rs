@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use dfs_client::v1::{FileChange, FileChangeKind};
+use dfs_client::v1::{FileChange, FileChangeKind, HistoryMark};
 use serde_json::json;
 
 use super::address::Address;
@@ -27,6 +27,9 @@ pub(crate) struct WatchArgs {
     /// Go on behind this cursor of an earlier run [default: begin now]
     #[arg(long, value_name = "CURSOR", value_parser = |text: &str| text.trim().trim_matches('"').parse::<u64>())]
     after: Option<u64>,
+    /// The history that was printed with that cursor. Without it, a rollback of the cluster can go unnoticed
+    #[arg(long, value_name = "HISTORY", requires = "after", value_parser = |text: &str| text.trim().trim_matches('"').parse::<HistoryMark>())]
+    history: Option<HistoryMark>,
     /// Do not wait for further changes, and print the cursor for the next run last
     #[arg(long)]
     once: bool,
@@ -37,7 +40,8 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
     if address.key.contains('*') {
         context.output.warning("a prefix is no pattern: only keys with a * at this place match");
     }
-    let mut watcher = context.client().await?.watch(&address.bucket, &address.key, args.after);
+    let mut watcher =
+        context.client().await?.watch(&address.bucket, &address.key, args.after).with_history(args.history);
     let mut page = watcher.next().await?;
     if !args.once {
         context
@@ -45,17 +49,27 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
             .note(format!("watching from cursor {}; Ctrl-C ends it", args.after.unwrap_or(page.cursor)));
     }
     loop {
+        let history = page.history.map(|mark| mark.to_string());
+        let flag = history.as_ref().map(|history| format!(" --history {history}")).unwrap_or_default();
         for (index, change) in page.changes.iter().enumerate() {
             // Whoever goes on behind the first half of a rename must get its second half.
             let goes_on = page.changes.get(index + 1).is_some_and(|next| next.position == change.position);
-            print(context, &address.bucket, change, change.position - u64::from(goes_on))?;
+            print(
+                context,
+                &address.bucket,
+                change,
+                change.position - u64::from(goes_on),
+                history.as_deref(),
+            )?;
         }
         if args.once && !page.more {
-            return context
-                .output
-                .result(&json!({ "cursor": page.cursor.to_string() }), || format!("cursor {}", page.cursor));
+            if !context.output.is_json() {
+                context.output.note(format!("--after {}{flag} goes on here", page.cursor));
+            }
+            let value = json!({ "cursor": page.cursor.to_string(), "history": history });
+            return context.output.result(&value, || format!("cursor {}", page.cursor));
         }
-        context.set_interrupt_message(format!("interrupted; --after {} goes on here", page.cursor));
+        context.set_interrupt_message(format!("interrupted; --after {}{flag} goes on here", page.cursor));
         let mut has_warned = false;
         page = loop {
             match watcher.next().await {
@@ -71,11 +85,18 @@ pub(crate) async fn run(args: WatchArgs, context: &Context) -> Result<(), CliErr
     }
 }
 
-fn print(context: &Context, bucket: &str, change: &FileChange, cursor: u64) -> Result<(), CliError> {
+fn print(
+    context: &Context,
+    bucket: &str,
+    change: &FileChange,
+    cursor: u64,
+    history: Option<&str>,
+) -> Result<(), CliError> {
     let (kind, cause, time) = (change.kind().word(), change.cause().word(), format::time(change.unix_ms));
     let path = format!("dfs://{bucket}/{}", change.key);
     let value = json!({
         "cursor": cursor.to_string(),
+        "history": history,
         "position": change.position.to_string(),
         "path": path,
         "kind": kind,

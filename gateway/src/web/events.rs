@@ -17,8 +17,11 @@ pub(super) async fn follow(State(web): State<Web>, request: Request) -> Answer {
     let (mut head, _) = request.into_parts();
     let (client, user) = web.callers.caller(&web.gateway, &head).await?;
     let bucket = bucket(&head).ok_or_else(|| Fault::malformed("the path cannot be decoded"))?;
-    let [prefix, after] = query(&head, ["prefix", "after"])?;
-    let watcher = client.watch(&bucket, &prefix.unwrap_or_default(), cursor(&head, after)?);
+    let [prefix, after, history] = query(&head, ["prefix", "after", "history"])?;
+    let history = history.map(|history| history.parse()).transpose();
+    let history = history.map_err(|_| Fault::malformed("`history` takes the history of a message"))?;
+    let watcher =
+        client.watch(&bucket, &prefix.unwrap_or_default(), cursor(&head, after)?).with_history(history);
     let handshake = Handshake::of(&mut head)?;
     let pages = web.gateway.watchers.follow(user, watcher, WATCHER_HEARTBEAT).await?;
     let messages = pages.flat_map(move |page| stream::iter(messages(&bucket, page)));
@@ -51,9 +54,13 @@ fn cursor(head: &Parts, after: Option<String>) -> Result<Option<u64>, Fault> {
 
 /// One for each command, with the cursor behind it.
 fn messages(bucket: &str, page: Result<ListChangesResponse, DfsError>) -> Vec<(Option<u64>, String)> {
+    let history = page.as_ref().ok().and_then(|page| page.history).map(|mark| mark.to_string());
     let message = |cursor: u64, changes: &[FileChange]| {
         let changes: Vec<_> = changes.iter().map(|change| change_json(bucket, change)).collect();
-        (Some(cursor), json!({ "cursor": cursor.to_string(), "changes": changes }).to_string())
+        (
+            Some(cursor),
+            json!({ "cursor": cursor.to_string(), "history": history, "changes": changes }).to_string(),
+        )
     };
     match page {
         Ok(page) if page.changes.is_empty() => vec![message(page.cursor, &[])],

@@ -18,11 +18,12 @@ use super::shapes::{Change, ChangeList};
     params(
         ("prefix" = String, Query, description = "`/BUCKET/` and the beginning of keys", example = "/photos/2026/", max_length = 1100),
         ("after" = Option<String>, Query, description = "`cursor` of the last page, or `position` of a list's first page"),
+        ("history" = Option<String>, Query, description = "`history` of the last page. Without it, a rollback of the cluster can go unnoticed", max_length = 67),
         ("limit" = Option<u32>, Query, description = "changes of a page, 1 to 1,000; default 1,000. One position is never split", minimum = 1, maximum = 1000),
     ),
     responses((status = 200, description = "A page.", body = ChangeList), OfChanges))]
 pub async fn list_changes(asked: Asked) -> Answer<ChangeList> {
-    let query = asked.query(&["prefix", "after", "limit"])?;
+    let query = asked.query(&["prefix", "after", "history", "limit"])?;
     let (bucket, prefix) =
         split_path(query.text("prefix").ok_or_else(|| invalid("prefix=/BUCKET/.. is needed"))?)?;
     let request = v1::ListChangesRequest {
@@ -32,8 +33,10 @@ pub async fn list_changes(asked: Asked) -> Answer<ChangeList> {
         limit: query.limit()?,
         since_unix_ms: None,
         with_events: false,
+        history: query.parse("history")?,
     };
     let page = asked.call(request).await?;
     let changes = page.changes.into_iter().map(|change| Change::new(bucket.as_str(), change)).collect();
-    Ok(Json(ChangeList { changes, cursor: page.cursor.to_string(), more: page.more }))
+    let history = page.history.map(|mark| mark.to_string());
+    Ok(Json(ChangeList { changes, cursor: page.cursor.to_string(), history, more: page.more }))
 }

@@ -12,6 +12,8 @@ pub struct ChangeList {
     pub changes: Vec<Change>,
     /// `after` of the next call. An empty page advances it too.
     pub cursor: String,
+    /// `history` of the next call. Keep it with the cursor. Null under a leader of an older release.
+    pub history: Option<String>,
     /// Call again without a pause.
     pub more: bool,
 }

@@ -5,6 +5,7 @@ pub mod targets;
 pub mod waiting;
 
 mod events;
+mod history;
 mod notifications;
 
 use std::collections::BTreeMap;

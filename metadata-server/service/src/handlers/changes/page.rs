@@ -8,6 +8,7 @@ use metadata_core::query::{self, ChangeFeed};
 use s3_protocol::etag;
 
 use super::events::EventReader;
+use super::history::{ensure_contained, ensure_not_suspected, lineage_of};
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::files::labels::Etags;
 use crate::handlers::files::namespace::OwnerNames;
@@ -33,10 +34,13 @@ impl Session {
             ));
         }
         let view = self.view().await?;
+        ensure_not_suspected(&self.parts().consensus)?;
+        let lineage = lineage_of(&self.parts().consensus, &view).await;
         self.scan(move |session| {
             // The view is newer than the admission, and must have no change from behind a revocation.
             let viewer = session.viewer()?.reloaded(&view)?;
             let feed = query::change_feed(&view, &viewer, name.as_str(), &request.prefix)?;
+            request.history.iter().try_for_each(|seen| ensure_contained(seen, &lineage))?;
             let since = request.since_unix_ms.map(|unix_ms| feed.cursor_at(&view, unix_ms)).transpose()?;
             let after = request.after.max(since.map(|(cursor, _)| cursor));
             // A listing's position is the end of a log entry, which lies behind the last command.
@@ -46,7 +50,9 @@ impl Session {
             let limit = if request.with_events { limit.min(MAX_CHANGES_WITH_EVENTS) } else { limit };
             let mut page = read_page(&session.operations, &view, &feed, after, limit, events_for)?;
             page.reaches_back = since.is_some_and(|(_, reaches_back)| reaches_back);
-            if page.changes.is_empty() && page.events.is_empty() && request.after.is_some() {
+            page.history = v1::HistoryMark::at(view.position().log_index(), &lineage);
+            let continues = request.after.is_some() || request.history.is_some();
+            if page.changes.is_empty() && page.events.is_empty() && continues {
                 // Idle watchers would fill the audit log.
                 session.noted.continues();
             }
@@ -117,5 +123,6 @@ pub(crate) fn read_page(
         bucket_id,
         position,
         reaches_back: false,
+        history: None,
     })
 }

@@ -96,7 +96,14 @@ impl Operations {
             ));
         }
         let slot = waiters.slots.acquire(caller, count.div_ceil(FEEDS_PER_WAITER) as u64, patience).await?;
-        let view = consensus.applied(Position(request.seen_position), patience).await?;
+        let view = match consensus.applied(Position(request.seen_position), patience).await {
+            // To wait for that position would hide a rollback until the log has passed it again.
+            Err(_) if self.leads() && self.position().0 < request.seen_position => {
+                let why = "this cluster has not reached a position that the caller has seen: read the feeds";
+                return Err(DfsError::new(ErrorCode::CursorExpired, why).with_reason("position_not_reached"));
+            }
+            view => view?,
+        };
         let feeds = match call {
             Some(call) => {
                 let _scan = self.place_to_scan(caller, patience).await?;
