@@ -61,6 +61,16 @@ pub(crate) struct BaselineEntry {
     pub hash: Option<u128>,
 }
 
+impl BaselineEntry {
+    /// Equals no file and no version, so both sides count as edited.
+    pub const UNMATCHED: Self = Self {
+        version: 0,
+        attributes_position: 0,
+        local: FileStamp { size: u64::MAX, mtime_ns: 0, ctime_ns: 0, mode: 0 },
+        hash: None,
+    };
+}
+
 fn is_zero(position: &u64) -> bool {
     *position == 0
 }
@@ -85,12 +95,20 @@ pub(crate) struct FolderId {
     pub created_ns: Option<u128>,
 }
 
-/// The two sides of which the entries of `--watch` speak. While the cursor is valid, the cluster has lost nothing since.
+impl FolderId {
+    /// Of a one-way sync, which takes the folder as it is.
+    pub const NONE: Self = Self { inode: 0, created_ns: None };
+}
+
+/// The two sides of which the entries speak. While the cluster has the history, it has lost nothing that was recorded before.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Checkpoint {
     pub folder: FolderId,
     pub bucket_id: String,
     pub cursor: u64,
+    /// A `HistoryMark`. Older releases write none, and older servers give none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<String>,
 }
 
 /// By key.
@@ -113,15 +131,25 @@ struct BaselineState {
     directories: BTreeMap<String, DirectoryEntry>,
     mounts: BTreeSet<String>,
     checkpoint: Option<Checkpoint>,
+    /// The keys whose version was recorded after the checkpoint.
+    unvouched: BTreeSet<String>,
     unsaved: Vec<Record>,
 }
 
 impl BaselineState {
     fn apply(&mut self, record: Record) {
         match record {
-            Record::File(key, Some(entry)) => _ = self.entries.insert(key, entry),
+            Record::File(key, Some(entry)) => {
+                let is_new = self.entries.get(&key).is_none_or(|old| old.version != entry.version);
+                if is_new && self.checkpoint.is_some() {
+                    self.unvouched.insert(key.clone());
+                }
+                self.entries.insert(key, entry);
+            }
             Record::File(key, None) => _ = self.entries.remove(&key),
-            Record::Checkpoint(checkpoint) => self.checkpoint = Some(checkpoint),
+            Record::Checkpoint(checkpoint) => {
+                (self.checkpoint, self.unvouched) = (Some(checkpoint), BTreeSet::new())
+            }
             Record::Directory(key, Some(entry)) => _ = self.directories.insert(key, entry),
             Record::Directory(key, None) => _ = self.directories.remove(&key),
             Record::Mount(key, true) => _ = self.mounts.insert(key),
@@ -135,14 +163,19 @@ impl BaselineState {
     }
 
     fn snapshot(&self) -> Vec<Record> {
-        let files = self.entries.iter().map(|(key, entry)| Record::File(key.clone(), Some(*entry)));
+        let files = |is_vouched: bool| {
+            let entries =
+                self.entries.iter().filter(move |(key, _)| self.unvouched.contains(*key) != is_vouched);
+            entries.map(|(key, entry)| Record::File(key.clone(), Some(*entry)))
+        };
         let directories =
             self.directories.iter().map(|(key, entry)| Record::Directory(key.clone(), Some(*entry)));
         let mounts = self.mounts.iter().map(|key| Record::Mount(key.clone(), true));
-        files
+        files(true)
             .chain(directories)
             .chain(mounts)
             .chain(self.checkpoint.clone().map(Record::Checkpoint))
+            .chain(files(false))
             .collect()
     }
 }
@@ -229,6 +262,15 @@ impl Baseline {
         }
     }
 
+    /// `forgets` gets the key and the version of each marker.
+    pub fn forget_markers(&self, forgets: impl Fn(&str, u64) -> bool) {
+        for (key, entry) in self.directories() {
+            if forgets(&key, entry.version) {
+                self.set_directory(&key, None);
+            }
+        }
+    }
+
     /// The keys of the directories at which other file systems were mounted.
     pub fn mounts(&self) -> BTreeSet<String> {
         self.state().mounts.clone()
@@ -246,8 +288,20 @@ impl Baseline {
     }
 
     pub fn set_checkpoint(&self, checkpoint: Checkpoint) {
-        if self.checkpoint().as_ref() != Some(&checkpoint) {
-            self.state().record(Record::Checkpoint(checkpoint));
+        let mut state = self.state();
+        if state.checkpoint.as_ref() != Some(&checkpoint) || !state.unvouched.is_empty() {
+            state.record(Record::Checkpoint(checkpoint));
+        }
+    }
+
+    /// The keys of the entries that the cluster can have lost although it has the checkpoint's history.
+    pub fn unvouched(&self) -> Vec<String> {
+        let state = self.state();
+        match state.checkpoint.as_ref().and_then(Checkpoint::mark) {
+            Some(_) => {
+                state.unvouched.iter().filter(|key| state.entries.contains_key(*key)).cloned().collect()
+            }
+            None => state.entries.keys().cloned().collect(),
         }
     }
 
@@ -258,7 +312,7 @@ impl Baseline {
         if state.unsaved.is_empty() {
             return Ok(());
         }
-        if state.checkpoint.is_some() {
+        if state.checkpoint.as_ref().is_some_and(|last| last.folder != FolderId::NONE) {
             self.sync_directories(&state.unsaved)?;
         }
         let mut journal = journal.lock().unwrap_or_else(PoisonError::into_inner);
@@ -292,6 +346,11 @@ impl Drop for Baseline {
             self.reporter.warning(&format!("the next sync cannot tell which side was edited: {error}"));
         }
     }
+}
+
+/// That of `--watch`, beside the one-way baseline `file`.
+pub(crate) fn watch_file(file: &Path) -> PathBuf {
+    file.with_extension("watch.jsonl")
 }
 
 /// Where the baseline of these two directories is. `local` is canonical.

@@ -96,6 +96,7 @@ mod tests {
 {"file":["a\nb",{"version":7,"local":{"size":1,"mtime_ns":-2,"ctime_ns":3,"mode":420},"hash":340282366920938463463374607431768211455}]}
 {"checkpoint":{"folder":{"inode":2,"created_ns":5},"bucket_id":"0a","cursor":9}}
 {"file":["a\nb",null]}
+{"checkpoint":{"folder":{"inode":0,"created_ns":null},"bucket_id":"0a","cursor":9,"history":"1-2-a-b"}}
 {"directory":["a/",{"version":8,"mode":448}]}
 {"mount":["a/usb/",true]}
 "#;

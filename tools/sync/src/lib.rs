@@ -4,6 +4,7 @@
 //!   without I/O.
 //! - `transfer`, `upload`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
 //! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
+//! - `history` and `last_copies`: a cluster that went back in time must not cost local files.
 //! - `exclude`: the patterns of `--exclude`.
 //! - `file_system`, `names` and `mounts`: what the local side can hold, and whether all of it is there.
 
@@ -13,7 +14,9 @@ mod directory_plan;
 mod directory_tasks;
 mod exclude;
 mod file_system;
+mod history;
 mod journal;
+mod last_copies;
 mod local_file;
 mod mounts;
 mod names;

@@ -20,6 +20,7 @@ use crate::directories::{USUAL_MODE, ancestors};
 use crate::directory_plan::{Directories, DirectoryPlan, DirectoryStep};
 use crate::exclude::Excludes;
 use crate::file_system::FileSystems;
+use crate::last_copies::{ClusterHistory, allow_only_new_files};
 use crate::mounts;
 use crate::pairing::{Sides, local_names, warn_of_clashes};
 use crate::plan::{Direction, Pair, Plan, Rules};
@@ -50,6 +51,9 @@ pub struct SyncReport {
     /// They are in none of the counts.
     pub directories: Vec<SyncedFile>,
     pub dry_run: bool,
+    /// The paths that count as edited because the cluster went back in time.
+    #[serde(skip)]
+    pub unmatched: BTreeSet<String>,
 }
 
 pub async fn sync(
@@ -78,6 +82,7 @@ pub async fn sync(
     }
     let root = (exists || !dry_run).then(|| Root::open(&local)).transpose().map_err(opening)?;
     let file = local.canonicalize().ok().and_then(|local| baseline::file_for(&client, &local, &remote));
+    let watch_file = file.as_deref().filter(|_| exists).map(baseline::watch_file);
     // The baseline of a directory that is gone says nothing about the new one.
     let baseline = Baseline::load(file, &local, Arc::clone(&reporter), exists, dry_run);
     mounts::check(&baseline, &local, &excludes, options.forget_mounts)?;
@@ -104,6 +109,7 @@ pub async fn sync(
         is_two_way: false,
         on_ended_shares,
     };
+    let history = transfers.guard_last_copies(&folder, (&listed, &markers), watch_file, &reporter).await?;
     let mut markers = transfers.read_markers(markers).await?;
     if direction == Direction::Download {
         // Of `a/` and `a//`, the first one counts.
@@ -115,9 +121,15 @@ pub async fn sync(
         Sides::of(&transfers, folder, listed, markers, delete);
     let rules = Rules { direction, delete, checksum, unknown: &unknown };
     let plan_files = |pairs: &BTreeMap<String, Pair>| {
-        baseline.read(|entries| Plan::of(pairs, baseline.was_stored.then_some(entries), &rules))
+        baseline.read(|entries| {
+            Plan::of(pairs, (baseline.was_stored || !entries.is_empty()).then_some(entries), &rules)
+        })
     };
     let mut plan = plan_files(&pairs);
+    let now = match history {
+        ClusterHistory::At(now) => now,
+        ClusterHistory::Suspected(error) => allow_only_new_files(&plan, error, &*reporter).map(|()| None)?,
+    };
     if plan.deletes_over_half() && !options.force {
         let (count, all) = (plan.deletions(), files(plan.destination_files as u64));
         return Err(too_many_deletes(&format!("{count} of the {all} in DST")));
@@ -131,6 +143,7 @@ pub async fn sync(
         warn_of_clashes(&transfers, &pairs, &directories, &*reporter);
     }
 
+    now.iter().for_each(|now| transfers.set_checkpoint(now));
     mounted.iter().for_each(|key| baseline.set_mount(key, true));
     let renamed = respell(&transfers, &renames, &mut pairs).await?;
     if !renamed.is_empty() {
@@ -151,10 +164,15 @@ pub async fn sync(
     if direction == Direction::Upload {
         record_markers(&baseline, &markers, &excludes);
     }
-    let mut all = carry_out(transfers, plan, directory_plan, &*reporter).await;
+    let unmatched = transfers.unmatched(&pairs);
+    let mut all =
+        SyncReport { unmatched, ..carry_out(transfers.clone(), plan, directory_plan, &*reporter).await };
     // Until the modes are set, the old markers tell which of them a sync may change.
     if direction == Direction::Download {
         record_markers(&baseline, &markers, &excludes);
+    }
+    if now.is_some() {
+        transfers.vouch_for_transfers().await?;
     }
     for entry in renamed {
         let list = if entry.path.ends_with('/') { &mut all.directories } else { &mut all.report.files };
@@ -242,6 +260,7 @@ async fn carry_out(
         unchanged,
         directories: directories.files,
         dry_run: transfers.dry_run,
+        unmatched: BTreeSet::new(),
     }
 }
 

@@ -141,7 +141,7 @@ impl Transfers<'_> {
         Ok((Action::Copy, copy))
     }
 
-    async fn has_same_content(
+    pub async fn has_same_content(
         &self,
         key: &str,
         local: FileStamp,

@@ -171,6 +171,14 @@ fn text(all: &SyncReport, sent: &str) -> String {
     let line = |file: &SyncedFile| {
         let path = &file.path;
         Some(format::printable(&match (file.action, &file.conflict_copy) {
+            (_, Some(copy)) if all.unmatched.contains(path) => {
+                format!("conflict  {path}: the cluster went back in time, so what DST had is kept as {copy}")
+            }
+            (Action::Keep, _) if all.unmatched.contains(path) => {
+                format!(
+                    "keep      {path}: it is gone from SRC, but the cluster went back in time, and it may be the last copy"
+                )
+            }
             (_, Some(copy)) => format!("conflict  {path}: the edit in DST is kept as {copy}"),
             (Action::Keep, _) => format!("keep      {path}: it is gone from SRC, but was edited in DST"),
             (Action::Rename, _) => format!("rename    {path}: the name had another spelling in DST"),

@@ -1,6 +1,6 @@
 //! Whether the two sides are still those of which the baseline speaks. If not, the sync stops, or entries are dropped.
 //!
-//! The stored cursor only proves that the bucket's history is unbroken, and is checked between reading and deleting. An
+//! The stored cursor and its history only prove that the bucket has lost nothing, and are checked between reading and deleting. An
 //! expired one cannot be told from a recovery. The guard against deleting over half begins at 3 files, or deleting a folder's
 //! only file would stop the sync.
 
@@ -10,12 +10,14 @@ use dfs_client::{Client, Watcher};
 use dfs_types::ids::hex;
 use dfs_types::{DfsError, ErrorCode};
 use tool_kit::address::Address;
+use tool_kit::batch::files;
 use tool_kit::not_found::of_bucket;
 use tool_kit::{CliError, Reporter};
 
 use super::folder::WatchedFolder;
 use super::{SyncSession, refusal};
-use crate::baseline::{Baseline, Checkpoint, Entries, file_for};
+use crate::baseline::{Baseline, Checkpoint, Entries, file_for, watch_file};
+use crate::history::{UNPROVEN, cause, is_gap};
 use crate::sides::RemoteTree;
 use crate::transfer::Transfers;
 use crate::{is_excluded, list, mounts};
@@ -27,7 +29,7 @@ pub(super) fn load_baseline(
     remote: &Address,
     reporter: &Arc<dyn Reporter>,
 ) -> Result<Baseline, CliError> {
-    let file = file_for(client, &folder.path, remote).map(|file| file.with_extension("watch.jsonl"));
+    let file = file_for(client, &folder.path, remote).map(|file| watch_file(&file));
     let file =
         file.ok_or_else(|| CliError::usage("--watch needs a state directory: set HOME or XDG_STATE_HOME"))?;
     let shown = folder.path.display();
@@ -52,20 +54,11 @@ pub(super) fn load_baseline(
         }
         reporter.warning(&format!("{shown} is not the directory that was synced: merging without deleting"));
         baseline.retain(|_, _| false);
-        forget_markers(&baseline, |_, _| true);
+        baseline.forget_markers(|_, _| true);
     }
     baseline.retain(|key, _| !is_excluded(&folder.excludes, key));
-    forget_markers(&baseline, |key, _| is_excluded(&folder.excludes, key));
+    baseline.forget_markers(|key, _| is_excluded(&folder.excludes, key));
     Ok(baseline)
-}
-
-/// `forgets` gets the key and the version of each marker.
-pub(super) fn forget_markers(baseline: &Baseline, forgets: impl Fn(&str, u64) -> bool) {
-    for (key, entry) in baseline.directories() {
-        if forgets(&key, entry.version) {
-            baseline.set_directory(&key, None);
-        }
-    }
 }
 
 impl SyncSession<'_> {
@@ -77,26 +70,35 @@ impl SyncSession<'_> {
         let listing = list(client, remote, &self.folder.excludes).await?.unwrap_or_default();
         let bucket_id = hex(&start.bucket_id);
         match self.check_sides().await {
-            Err(error) if is_gap(&error) => {
-                self.reporter.warning(&format!("the changes of {remote} since the last sync are unknown: merging without deleting local files"));
+            Err(gap) if is_gap(&gap) => {
                 let is_same_bucket =
                     self.baseline.checkpoint().is_some_and(|last| last.bucket_id == bucket_id);
-                self.baseline.retain(|key, entry| {
-                    is_same_bucket && listing.files.get(key).is_some_and(|file| file.version == entry.version)
-                });
-                forget_markers(&self.baseline, |key, version| {
+                let listed = |key: &str| listing.files.get(key).copied().filter(|_| is_same_bucket);
+                let outdated = self.transfers.outdated(listed).await?;
+                match cause(&gap) {
+                    Some(why) => self.warn_of_rollback(why, outdated.len()),
+                    None => self.reporter.warning(&format!("the changes of {remote} since the last sync are unknown: merging without deleting local files")),
+                }
+                self.baseline.retain(|key, _| !outdated.contains(key));
+                self.baseline.forget_markers(|key, version| {
                     !is_same_bucket || listing.markers.get(key) != Some(&version)
                 });
             }
             checked => checked?,
         }
-        self.baseline.set_checkpoint(Checkpoint { folder: self.folder.id, bucket_id, cursor: start.cursor });
+        let history = start.history.map(|mark| mark.to_string());
+        self.baseline.set_checkpoint(Checkpoint {
+            folder: self.folder.id,
+            bucket_id,
+            cursor: start.cursor,
+            history,
+        });
         self.save().await?;
         Ok((feed, listing))
     }
 
     /// Fails unless the folder and its mounts are there and the bucket's history is unbroken since the checkpoint, which it advances. A
-    /// recovery of the cluster and a new bucket of the same name both expire the cursor.
+    /// rollback, a recovery of the cluster and a new bucket of the same name all expire the cursor.
     pub(super) async fn check_sides(&self) -> Result<(), CliError> {
         let baseline = Arc::clone(&self.baseline);
         let check = move |folder: &WatchedFolder| {
@@ -105,19 +107,30 @@ impl SyncSession<'_> {
         };
         self.in_folder(check).await??;
         let Some(last) = self.baseline.checkpoint() else { return Ok(()) };
-        let Transfers { client, remote, .. } = self.transfers;
-        let read =
-            async |after| client.watch(&remote.bucket, &remote.prefix(), after).with_limit(1).next().await;
         // In this order, the old cursor vouches for the new one.
-        let cursor = read(None).await?.cursor;
-        if hex(&read(Some(last.cursor)).await?.bucket_id) != last.bucket_id {
+        let now = self.transfers.read_feed(None, None).await?;
+        if hex(&self.transfers.read_feed(Some(last.cursor), last.mark()).await?.bucket_id) != last.bucket_id {
             return Err(DfsError::new(ErrorCode::CursorExpired, "the bucket was made again").into());
         }
-        self.baseline.set_checkpoint(Checkpoint { cursor, ..last });
+        let lost = self.transfers.lost_since_checkpoint(now.history).await?;
+        if !lost.is_empty() {
+            self.warn_of_rollback(UNPROVEN, lost.len());
+            self.baseline.retain(|key, _| !lost.contains(key));
+            self.hints.add_local("");
+        }
+        let history = now.history.map(|mark| mark.to_string());
+        self.baseline.set_checkpoint(Checkpoint { cursor: now.cursor, history, ..last });
         Ok(())
     }
-}
 
-pub(super) fn is_gap(error: &CliError) -> bool {
-    error.code == ErrorCode::CursorExpired.as_str()
+    fn warn_of_rollback(&self, why: &str, count: usize) {
+        if count == 0 {
+            return self.reporter.warning(&format!("{why}, and still has every synced file"));
+        }
+        let (count, remote) = (files(count as u64), self.transfers.remote);
+        self.reporter.warning(&format!(
+            "{why}, and {remote} may lack the content of {count}: merging without deleting local files. They are uploaded \
+             again, as conflict copies where the cluster has other content"
+        ));
+    }
 }

@@ -33,12 +33,13 @@ use tool_kit::address::Address;
 use tool_kit::resume::notes_folder;
 use tool_kit::{CliError, Exit, Reporter, blocking, format};
 
-use self::checkpoint::{is_gap, load_baseline};
+use self::checkpoint::load_baseline;
 use self::folder::WatchedFolder;
 use self::hints::HintQueue;
 use self::pacing::UploadPacing;
 use self::retries::RetryQueue;
 use crate::baseline::Baseline;
+use crate::history::{is_gap, is_suspected};
 use crate::plan::Direction;
 use crate::sides::RemoteTree;
 use crate::transfer::{SyncedFile, Transfers};
@@ -81,6 +82,8 @@ struct SyncSession<'a> {
     skipped: BTreeSet<String>,
     clash_lock: tokio::sync::Mutex<()>,
     is_offline: bool,
+    /// The cluster suspects a rollback, and that was reported.
+    is_paused: bool,
     has_merged: bool,
     /// This run has made the folder, and has not written into it yet.
     is_new_folder: bool,
@@ -147,6 +150,7 @@ pub async fn run(
         skipped: BTreeSet::new(),
         clash_lock: tokio::sync::Mutex::new(()),
         is_offline: false,
+        is_paused: false,
         has_merged: false,
         is_new_folder,
         is_polling: false,
@@ -155,6 +159,12 @@ pub async fn run(
     };
     loop {
         match Box::pin(session.follow()).await {
+            Err(error) if is_suspected(&error) => {
+                if !session.is_paused {
+                    reporter.warning(&format!("the sync is paused, and changes no file: {}", error.message));
+                }
+                session.is_paused = true;
+            }
             Err(error) if error.exit == Exit::Unavailable => {
                 if !session.is_offline {
                     reporter.warning(&format!("waiting for the cluster: {}", error.message));
@@ -172,7 +182,7 @@ impl SyncSession<'_> {
     /// Merges everything, and then what the hints name. Returns when the prefix must be listed again.
     async fn follow(&mut self) -> Result<(), CliError> {
         let (feed, listing) = self.list_remote().await?;
-        self.is_offline = false;
+        (self.is_offline, self.is_paused) = (false, false);
         let Transfers { local, remote, .. } = self.transfers;
         let _feed =
             AbortOnDropHandle::new(tokio::spawn(Arc::clone(&self.hints).follow_feed(feed, remote.prefix())));

@@ -11,7 +11,6 @@ use tool_kit::batch::{Failure, LARGE_BYTES, run_all};
 use tool_kit::error::BROKEN_PIPE;
 use tool_kit::{CliError, Exit, format};
 
-use super::checkpoint::forget_markers;
 use super::directory_merge::Stage;
 use super::folder::age;
 use super::merge::{MergePlan, parents};
@@ -96,7 +95,7 @@ impl SyncSession<'_> {
     fn record_mounts(&self) {
         for mount in self.folder.take_mounts().difference(&self.baseline.mounts()) {
             self.baseline.retain(|key, _| !key.starts_with(mount.as_str()));
-            forget_markers(&self.baseline, |key, _| key.starts_with(mount.as_str()));
+            self.baseline.forget_markers(|key, _| key.starts_with(mount.as_str()));
             self.baseline.set_mount(mount, true);
             self.hints.add_local(mount.trim_end_matches('/'));
         }
