@@ -4,8 +4,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use dfs_types::limits::DEFAULT_RESERVE_BYTES;
-use dfs_types::{DfsError, OsEntropy};
-use server_kit::{ProgramSignals, systemd};
+use dfs_types::{DfsError, ErrorCode, OsEntropy};
+use server_kit::{PinnedDir, ProgramSignals, systemd};
 
 use crate::node::identity::Identity;
 use crate::server::{ChunkServer, OpenStore, Opened};
@@ -28,7 +28,7 @@ pub fn run() -> ExitCode {
 }
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
-    let setup = settings.setup()?;
+    let mut setup = settings.setup()?;
     let watch = settings.certificates()?.watch(&[]);
     let tls = settings.load_tls()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());
@@ -36,6 +36,9 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
     signals.on_reload::<Settings>(watch, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
+    let data_dir = PinnedDir::open_or_make(&setup.data_dir, 0o777)
+        .map_err(|error| DfsError::new(ErrorCode::Io, format!("{}: {error}", setup.data_dir.display())))?;
+    setup.data_dir = data_dir.leak().path().to_owned();
     let server = ChunkServer::start(setup, tls, open_store(&settings), signals.stop).await?;
     systemd::notify_while(server.health().clone(), server.finished()).await
 }

@@ -28,12 +28,12 @@ use crate::control::ControlPlane;
 use crate::data::DataPlane;
 use crate::node::Node;
 use crate::node::heartbeat::{Heartbeats, Membership, REGISTRATION};
+use crate::node::history_file::HistoryFile;
 use crate::node::identity::DataDir;
 use crate::node::metadata_servers::MetadataServers;
 use crate::node::refusals::Refusals;
 use crate::node::revoked;
 use crate::node::scrub_state::ScrubStatus;
-use crate::node::seen_position::SeenPosition;
 use crate::node::workers::NodeWorkers;
 use crate::peers::Peers;
 use crate::probes::EchoService;
@@ -107,7 +107,7 @@ pub struct ChunkServer {
     health: Health,
     shutdown: Shutdown,
     workers: Workers,
-    seen: SeenPosition,
+    history_file: HistoryFile,
     note_writes: TaskTracker,
     stop_workers: tokio_util::sync::DropGuard,
     serving: JoinHandle<()>,
@@ -177,7 +177,7 @@ impl ChunkServer {
             listener,
             router(data, workers.clone(), node.refusals.clone(), &health)?,
             stopping(shutdown.clone(), health.clone(), node.clone()),
-            ServeOptions::default(),
+            ServeOptions { drain: server_kit::supervisor::drain(), ..ServeOptions::default() },
         ));
         let (formatted, is_formatted) = watch::channel(data_dir.is_formatted());
         let path = data_dir.path().to_owned();
@@ -194,10 +194,10 @@ impl ChunkServer {
         };
         let keeping = tokio::spawn(keeper.run());
 
-        let seen = SeenPosition::load(data_dir.clone(), pool.clone());
+        let history_file = HistoryFile::load(data_dir.clone(), pool.clone());
         let note_writes = TaskTracker::new();
         let membership = Membership {
-            seen: seen.clone(),
+            history_file: history_file.clone(),
             note_writes: note_writes.clone(),
             node: node.clone(),
             tls,
@@ -230,7 +230,7 @@ impl ChunkServer {
             socket,
             metrics,
             keeping,
-            seen,
+            history_file,
             note_writes,
         })
     }
@@ -262,7 +262,7 @@ impl ChunkServer {
             socket,
             metrics,
             keeping,
-            seen,
+            history_file,
             note_writes,
             ..
         } = self;
@@ -284,9 +284,9 @@ impl ChunkServer {
                 "the disk has not taken all that the cluster told this node, which will ask again"
             );
         }
-        seen.flush().await;
+        history_file.flush().await;
         let kept = keeping.await.unwrap_or_else(|_| Err(failed("keeping the store panicked: see the log")));
-        drop((workers, stop_workers, seen));
+        drop((workers, stop_workers, history_file));
         // Closing may block on the disk.
         let closed = tokio::task::spawn_blocking(move || drop(node)).await;
         closed.map_err(|_| failed("closing the store panicked: see the log"))?;

@@ -4,10 +4,11 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use dfs_types::{DfsError, ErrorCode};
-use server_kit::{ProgramSignals, systemd};
+use server_kit::{PinnedDir, ProgramSignals, Shutdown, systemd};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use transport::Tls;
 
-use crate::config::Settings;
+use crate::config::{Settings, Setup};
 use crate::keyring::Keyring;
 use crate::self_renewal;
 use crate::server::{Doors, Server};
@@ -45,13 +46,34 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
     signals.on_reload::<Settings>(watch, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
+    let named = setup.data_dir.display().to_string();
+    let data_dir = PinnedDir::open_or_make(&setup.data_dir, 0o700)
+        .map_err(|error| DfsError::new(ErrorCode::Io, format!("data directory {named}: {error}")))?
+        .leak();
+    setup.data_dir = data_dir.path().to_owned();
+    let mut serving = Box::pin(run_member(setup, tls, keyring, &signals.stop));
+    tokio::select! {
+        ended = &mut serving => return ended,
+        () = data_dir.replaced() => signals.stop.trigger(),
+    }
+    // What it acknowledged from now on would be missing at its next start.
+    serving.await?;
+    Err(DfsError::new(
+        ErrorCode::FailedPrecondition,
+        format!(
+            "{named} is another directory now, because a disk was mounted there or taken away. This member's data is whole in the \
+             former one: put that back, and start the server again"
+        ),
+    ))
+}
+
+async fn run_member(mut setup: Setup, tls: Tls, keyring: Keyring, stop: &Shutdown) -> Result<(), DfsError> {
     loop {
         let (tls, keyring) = (tls.clone(), keyring.clone());
-        let server =
-            Server::start(setup.clone(), tls, keyring, Doors::default(), signals.stop.clone()).await?;
+        let server = Server::start(setup.clone(), tls, keyring, Doors::default(), stop.clone()).await?;
         let again = server.again();
         let ended = systemd::notify_while(server.health().clone(), server.finished()).await;
-        if !again.is_wanted() || signals.stop.is_triggered() {
+        if !again.is_wanted() || stop.is_triggered() {
             return ended;
         }
         if let Err(error) = ended {

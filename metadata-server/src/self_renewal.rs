@@ -8,6 +8,7 @@ use std::sync::Arc;
 use clap::Parser;
 use dfs_types::{Clock as _, DfsError, ErrorCode, OsEntropy, SystemClock};
 use metadata_core::query;
+use server_kit::{PinnedDir, pinned_dir};
 
 use crate::handlers::enrollment::issuer::certify;
 use crate::keyring::Keyring;
@@ -30,7 +31,14 @@ struct Arguments {
 }
 
 pub(crate) fn run() -> ExitCode {
-    let arguments = Arguments::parse_from(std::env::args_os().skip(1));
+    let mut arguments = Arguments::parse_from(std::env::args_os().skip(1));
+    match PinnedDir::open(&arguments.data_dir) {
+        Ok(dir) => arguments.data_dir = dir.leak().path().to_owned(),
+        Err(error) => {
+            eprintln!("reading the state in {}: {error}", arguments.data_dir.display());
+            return ExitCode::FAILURE;
+        }
+    }
     // In the data directory, so that the tables are linked and not copied.
     let copy = arguments.data_dir.join("renewal");
     drop(std::fs::remove_dir_all(&copy));
@@ -42,7 +50,7 @@ pub(crate) fn run() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(error) => {
-            eprintln!("{}", error.message);
+            eprintln!("{}", pinned_dir::shown(&error.message));
             ExitCode::FAILURE
         }
     }

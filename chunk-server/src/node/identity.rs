@@ -19,6 +19,8 @@ use std::sync::Arc;
 use dfs_types::{Clock, ClusterId, DfsError, Entropy, ErrorCode, Incarnation, NodeId, RealmId};
 use rustix::fs::{FlockOperation, OFlags};
 use serde::{Deserialize, Serialize};
+use server_kit::pinned_dir;
+use server_kit::system_entries::is_system_entry;
 
 use crate::store::StoreKind;
 
@@ -180,14 +182,14 @@ impl DataDir {
         self.lock.clone()
     }
 
-    /// Looks whether the path still leads to the directory that was opened. It does not after a disk was mounted there
+    /// Looks whether the operator's path still leads to the directory that was opened. It does not after a disk was mounted there
     /// or taken away.
     ///
     /// # Errors
     /// `failed_precondition` if it leads to another one, `io` if that cannot be found out.
     pub fn must_be_the_same(&self) -> Result<(), DfsError> {
         let opened = self.lock.metadata().map_err(|e| io_error(&self.path, e))?;
-        let there = match fs::symlink_metadata(self.path.join(LOCK)) {
+        let there = match fs::symlink_metadata(pinned_dir::named(&self.path).join(LOCK)) {
             Ok(there) => Some((there.dev(), there.ino())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(io_error(&self.path, error)),
@@ -306,10 +308,7 @@ fn lock(path: &Path) -> Result<File, DfsError> {
 fn must_be_empty(path: &Path) -> Result<(), DfsError> {
     for entry in fs::read_dir(path).map_err(|e| io_error(path, e))? {
         let name = entry.map_err(|e| io_error(path, e))?.file_name();
-        if ![LOCK, "IDENTITY.new", "lost+found", ".gitkeep", ".DS_Store", "@eaDir", "metadata"]
-            .iter()
-            .any(|known| name == *known)
-        {
+        if !is_system_entry(&name) && ![LOCK, "IDENTITY.new", "metadata"].iter().any(|known| name == *known) {
             return Err(refusal(format!(
                 "{} holds {name:?} but no {FILE}: it is not empty and not a chunk server's; \
                  put the file back, or start on an empty directory",

@@ -139,6 +139,9 @@ impl Keeper {
                 () = self.shutdown.wait() => return None,
                 () = tokio::time::sleep_until(earliest) => {}
             }
+            if self.is_replaced().await {
+                return Some(trouble);
+            }
             if self.can_heal().await {
                 tracing::warn!("the disk takes writes again: the store is opened again");
                 return Some(trouble);
@@ -148,6 +151,13 @@ impl Keeper {
                 () = tokio::time::sleep(LOOK_AGAIN) => {}
             }
         }
+    }
+
+    /// Whether another disk has taken the place of the failed one. Opening the store then ends the server, which starts on that disk.
+    async fn is_replaced(&self) -> bool {
+        let data_dir = self.data_dir.clone();
+        let check = move || data_dir.lock().expect("no panic while the directory is held").must_be_the_same();
+        matches!(tokio::task::spawn_blocking(check).await, Ok(Err(error)) if error.code == ErrorCode::FailedPrecondition)
     }
 
     /// Whether the disk takes writes, while the store still refuses them.

@@ -37,7 +37,8 @@ pub(super) async fn serve(
     listener.on_refusal(move |from| refusals.of_connection(from));
     tracing::info!(socket = %path.display(), "serving gateways of this machine");
     let stopping = async move { shutdown.wait().await };
-    Ok(Some(tokio::spawn(transport::serve(listener, router, stopping, ServeOptions::default()))))
+    let options = ServeOptions { drain: server_kit::supervisor::drain(), ..ServeOptions::default() };
+    Ok(Some(tokio::spawn(transport::serve(listener, router, stopping, options))))
 }
 
 fn socket_router(data: DataPlane, refusals: Arc<Refusals>) -> Result<Router, DfsError> {

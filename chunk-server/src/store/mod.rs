@@ -272,6 +272,6 @@ impl From<StoreError> for DfsError {
             | StoreError::Inaccessible(_) => ErrorCode::Unavailable,
             StoreError::Refused(_) => ErrorCode::FailedPrecondition,
         };
-        DfsError::new(code, error.to_string())
+        DfsError::new(code, server_kit::pinned_dir::shown(&error.to_string()).into_owned())
     }
 }

@@ -10,20 +10,20 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
+use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::writer::BoxMakeWriter;
-use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormattedFields};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormattedFields, MakeWriter};
 use tracing_subscriber::layer::{Layer, SubscriberExt};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Registry, fmt, reload};
 
-use crate::LogFile;
 use crate::span_fields::SpanFields;
 use crate::systemd::Journal;
+use crate::{LogFile, pinned_dir};
 
 #[derive(
     Clone, Copy, PartialEq, Eq, Debug, Default, serde::Serialize, serde::Deserialize, clap::ValueEnum,
@@ -111,6 +111,7 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, LogError> {
         (None, Some(journal)) => BoxMakeWriter::new(journal),
         (None, None) => BoxMakeWriter::new(io::stderr),
     };
+    let writer = NamedPaths { output: writer, format: settings.format };
     let twice = |_| LogError::Twice;
     let (filter, handle) = reload::Layer::new(filter);
     let lines: Box<dyn Layer<Registry> + Send + Sync> = match settings.format {
@@ -139,6 +140,42 @@ pub fn init(settings: &LogSettings) -> Result<LogHandle, LogError> {
         set_filter: Arc::new(move |new| handle.reload(new).map_err(|error| error.to_string())),
         file,
     })
+}
+
+/// Shows [pinned directories](pinned_dir) by the operator's paths, also in RocksDB's errors. Each write is one whole event.
+struct NamedPaths<W> {
+    output: W,
+    format: LogFormat,
+}
+
+impl<'w, W: MakeWriter<'w>> MakeWriter<'w> for NamedPaths<W> {
+    type Writer = NamedPaths<W::Writer>;
+
+    fn make_writer(&'w self) -> Self::Writer {
+        NamedPaths { output: self.output.make_writer(), format: self.format }
+    }
+
+    fn make_writer_for(&'w self, event: &Metadata<'_>) -> Self::Writer {
+        NamedPaths { output: self.output.make_writer_for(event), format: self.format }
+    }
+}
+
+impl<W: io::Write> io::Write for NamedPaths<W> {
+    fn write(&mut self, event: &[u8]) -> io::Result<usize> {
+        let escape = |path: String| match self.format {
+            LogFormat::Plain => path,
+            LogFormat::Json => {
+                let quoted = Value::String(path).to_string();
+                quoted[1..quoted.len() - 1].to_owned()
+            }
+        };
+        let text = String::from_utf8_lossy(event);
+        self.output.write_all(pinned_dir::shown_with(&text, escape).as_bytes()).map(|()| event.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.output.flush()
+    }
 }
 
 /// Formats an event as one flat JSON object: timestamp, level, server, target, message, then the

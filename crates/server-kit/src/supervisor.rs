@@ -1,5 +1,9 @@
 //! What has started this server. Remedies differ by it: `dfsctl machine restart` needs systemd, for example.
 
+use std::time::Duration;
+
+use dfs_types::limits::DRAIN_DEADLINE_MS;
+
 /// `dfsctl serve` and `dfsctl dev` set it for their servers.
 pub const VARIABLE: &str = "DFSCTL_SUPERVISOR";
 
@@ -11,4 +15,10 @@ pub fn name() -> &'static str {
         _ if std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() => "kubernetes",
         _ => "",
     }
+}
+
+/// How long the open requests of a metadata server or a chunk server may go on at a stop. `dfsctl serve` has drained its gateway
+/// by then, and stops all its servers in the ten seconds that Docker waits.
+pub fn drain() -> Duration {
+    Duration::from_millis(if name() == "serve" { 500 } else { DRAIN_DEADLINE_MS })
 }

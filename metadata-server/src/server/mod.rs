@@ -185,7 +185,7 @@ impl Server {
             listener,
             router,
             stopping(shutdown.clone(), health.clone()),
-            ServeOptions::default(),
+            ServeOptions { drain: server_kit::supervisor::drain(), ..ServeOptions::default() },
         ));
         let leading = tokio::spawn(leader::run(operations.clone(), setup.timing, shutdown.token()));
         let mut tasks = JoinSet::new();

@@ -18,8 +18,10 @@ use dfs_transfer::backup::{
     Backup, BackupFolder, BackupOptions, BackupReport, Repository, back_up, fetch_state, is_s3_url,
 };
 use serde_json::json;
+use server_kit::PinnedDir;
 
 use super::content_report::{add_fields, integrity, losses_text};
+use crate::machine::disks::with_named_paths;
 use crate::s3_flags::S3Flags;
 use crate::{CliError, Context, format};
 pub(crate) use record::this_machine;
@@ -154,7 +156,23 @@ async fn back_up_metadata(
     context: &Context,
 ) -> Result<CompleteBackup, CliError> {
     args.mount_point.as_deref().map_or(Ok(()), target::must_be_mounted)?;
-    let target = dir.to_string_lossy();
+    let pinned = PinnedDir::open_or_make(dir, 0o700)
+        .map_err(|error| CliError::io(format!("making {}", dir.display()), error))?;
+    let (backup, fetched) = update_folder(pinned.path(), &dir.to_string_lossy(), args, client, context)
+        .await
+        .map_err(with_named_paths)?;
+    let is_in_cluster = in_cluster::has_folder(client, dir).await;
+    Ok(CompleteBackup { printed: report(dir, &backup, fetched, context), is_in_cluster })
+}
+
+/// Returns the backup, and how many bytes were fetched. `target`: the folder as the operator has named it.
+async fn update_folder(
+    dir: &Path,
+    target: &str,
+    args: &BackupJobArgs,
+    client: &Client,
+    context: &Context,
+) -> Result<(Backup, u64), CliError> {
     let mut folder = BackupFolder::open_or_make(dir)?;
     let last = folder.last()?;
     context.set_interrupt_message(match &last {
@@ -163,10 +181,9 @@ async fn back_up_metadata(
     });
     let have = folder.have(args.verify)?;
     let (backup, fetched) =
-        fetch_state(client, &mut folder, &target, last.as_ref(), &have, &context.output).await?;
+        fetch_state(client, &mut folder, target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
-    let is_in_cluster = in_cluster::has_folder(client, dir).await;
-    Ok(CompleteBackup { printed: report(dir, &backup, fetched, context), is_in_cluster })
+    Ok((backup, fetched))
 }
 
 async fn back_up_content(

@@ -6,6 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use server_kit::mounts;
+use server_kit::system_entries::is_system_entry;
 
 use super::system::ServiceUser;
 use crate::{CliError, Exit};
@@ -15,6 +16,12 @@ const HIDDEN: [&str; 6] = ["/home", "/root", "/run/user", "/tmp", "/var/tmp", "/
 
 fn refuse(dir: &Path, why: impl std::fmt::Display, hint: &str) -> CliError {
     CliError { exit: Exit::Conflict, ..CliError::failed(format!("{} {why}", dir.display())) }.with_hint(hint)
+}
+
+/// For an error that may have the path of a [`server_kit::PinnedDir`].
+pub(crate) fn with_named_paths(error: CliError) -> CliError {
+    let named = |text: String| server_kit::pinned_dir::shown(&text).into_owned();
+    CliError { message: named(error.message), hint: error.hint.map(named), ..error }
 }
 
 /// The values of `--disk`. It is no plain list with a delimiter, because a directory may have a comma in its name.
@@ -193,7 +200,7 @@ pub(crate) fn must_be_empty(dir: &Path, except: &[&str]) -> Result<(), CliError>
     };
     for entry in entries {
         let name = entry.map_err(|error| CliError::io(dir.display(), error))?.file_name();
-        if name != "lost+found" && except.iter().all(|allowed| name != *allowed) {
+        if !is_system_entry(&name) && except.iter().all(|allowed| name != *allowed) {
             let hint = "nothing was changed. Check that this is the disk that you mean; only an empty directory is taken";
             return Err(refuse(dir, format!("is not empty: it has {name:?}"), hint));
         }

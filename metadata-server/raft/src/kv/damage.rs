@@ -42,7 +42,7 @@ impl Damage {
             let first = found.is_none();
             if first {
                 tracing::error!(why, "this server's own database is damaged");
-                *found = Some(why.to_owned());
+                *found = Some(server_kit::pinned_dir::shown(why).into_owned());
             }
             first
         });
