@@ -32,3 +32,9 @@ def serve(cluster):
     machine.power_off()
     machine.boot()
     machine.run(f"{AS_DFS}dfsctl cat dfs://photos/numbers | cmp - <(seq 1000000)")
+
+    machine.run("mkdir /mnt/new && chown dfs: /mnt/new && echo 'export DISKS=/mnt/new' >/etc/dfs/serve.env")
+    machine.run("! systemctl restart dfs-serve")
+    until("the refusal", lambda: machine.run("journalctl -u dfs-serve | grep 'names only new folders'"), 60)
+    machine.run("echo 'export DISKS=/mnt/a /mnt/b /mnt/c' >/etc/dfs/serve.env && systemctl restart dfs-serve")
+    machine.run(f"{AS_DFS}dfsctl cat dfs://photos/numbers | cmp - <(seq 1000000)")

@@ -31,7 +31,7 @@ pub struct ServeNote {
 }
 
 impl ServeNote {
-    fn path() -> Option<PathBuf> {
+    pub fn path() -> Option<PathBuf> {
         Some(dfs_client::config::state_dir()?.join("serve"))
     }
 

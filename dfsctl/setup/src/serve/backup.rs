@@ -3,6 +3,7 @@
 //!
 //! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
 
+use std::fs::File;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -12,20 +13,19 @@ use std::time::Duration;
 
 use dfs_client::Client;
 use dfs_types::ids::hex;
+use server_kit::pinned_dir;
 use tokio::process::Command;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::backup_keys::needed_keys;
 use super::disk::Disk;
 use super::files::make_folder;
 use super::instance::Instance;
 use super::processes::MEMBER_RESERVE_BYTES;
-use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir, member_dir};
+use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
 
 const DAILY: Duration = Duration::from_secs(86_400);
-/// Docker kills a container ten seconds after SIGTERM.
-const LAST_BACKUP_LIMIT: Duration = Duration::from_secs(5);
 
 /// After a failure.
 const RETRY: Duration = Duration::from_secs(60);
@@ -81,32 +81,30 @@ impl Instance {
         }
     }
 
-    /// So that nothing is lost with a disk that dies while the server is stopped.
+    /// So that nothing is lost with a disk that dies while the server is stopped. The caller sets the time limit.
     pub async fn last_backup(&mut self) {
         let plan = self.backup_plan().filter(|(_, period)| *period != DAILY && self.has_served);
         let Some((number, period)) = plan else { return };
         if let Some(running) = self.backup.take() {
-            let _ = timeout(LAST_BACKUP_LIMIT, running.task).await;
+            let _ = running.task.await;
         }
         self.begin_backup(number, period);
-        if let Some(last) = self.backup.take()
-            && timeout(LAST_BACKUP_LIMIT, last.task).await.is_err()
-        {
-            self.output
-                .warning("the last backup of the metadata did not end in time; the one before is whole");
+        if let Some(last) = self.backup.take() {
+            let _ = last.task.await;
         }
     }
 
     fn begin_backup(&mut self, number: u32, period: Duration) {
         let (disk, output) = (&self.disks[&number], self.output);
-        if !disk.is_in_place() {
-            return;
-        }
+        // Opened anew, so that a backup which outlives this process does not hold the disk's lock.
+        let Some(folder) = File::open(disk.pinned("")).ok().filter(|_| disk.is_in_place()) else { return };
         let target = backup_dir(&disk.path);
         // The command reports a folder that cannot be made.
-        let _ = make_folder(&target, 0o700);
+        let _ = make_folder(&disk.pinned("backup"), 0o700);
+        let config = pinned_dir::on_stdin(Path::new("dfsctl.toml"));
         let mut command = std::process::Command::new("/proc/self/exe");
-        command.arg0("dfsctl").arg("--quiet").arg("--config").arg(disk.file("dfsctl.toml"));
+        command.arg0("dfsctl").arg("--quiet").arg("--config").arg(config);
+        command.stdin(folder).env(pinned_dir::STDIN_VARIABLE, disk.file(""));
         command
             .args(["cluster", "backup", "--name", "serve", "--every", &format!("{}s", period.as_secs())])
             .arg(target);
@@ -115,7 +113,7 @@ impl Instance {
         let mut command = Command::from(command);
         let has_failed = Arc::new(AtomicBool::new(false));
         let failure = has_failed.clone();
-        let member = self.manifest.disks[&number].active_member().map(|_| member_dir(&disk.path));
+        let member = self.manifest.disks[&number].active_member().map(|_| disk.pinned("member"));
         let crowded = member.filter(|member| !has_space_for_backup(member)).map(|_| disk.path.clone());
         let task = tokio::spawn(async move {
             if let Some(path) = crowded {

@@ -1,20 +1,22 @@
-//! One folder of the command line: what is in it, and its lock.
+//! One folder of the command line: what is in it, and its lock. Once it is locked, it is written only through its descriptor.
 
 use std::fs::{File, TryLockError};
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
+use server_kit::PinnedDir;
 use tokio::time::{Instant, sleep};
 
-use super::manifest::{FORMAT, Label};
+use super::files::make_folder;
+use super::manifest::Label;
 use crate::CliError;
 use crate::dev::conflict;
-use crate::machine::disk_layout::{self, FOLDER};
+use crate::machine::disk_layout::FOLDER;
 use crate::machine::disks;
 
 pub(super) const LABEL: &str = "serve.json";
@@ -31,8 +33,11 @@ pub(super) enum Contents {
 
 /// A folder that this process has locked.
 pub(super) struct Disk {
+    /// As the operator has named it. By now it may lead to another disk.
     pub path: PathBuf,
-    pub lock: Arc<File>,
+    pub root: PinnedDir,
+    /// `metadata`, once it exists.
+    folder: OnceLock<PinnedDir>,
     /// The last attempt to write its files has succeeded, and it is not retired.
     pub is_writable: bool,
     /// Its label is still to be written.
@@ -42,36 +47,71 @@ pub(super) struct Disk {
 impl Disk {
     /// Locks the folder itself, which leaves nothing in one that is refused later.
     pub async fn lock(path: &Path) -> Result<Self, CliError> {
-        let folder = File::open(path).map_err(|error| CliError::io(path.display(), error))?;
+        let root = PinnedDir::open(path).map_err(|error| CliError::io(path.display(), error))?;
+        let folder = root.open_child(FOLDER).map_or_else(|_| OnceLock::new(), OnceLock::from);
+        let disk = Self { path: path.to_owned(), root, folder, is_writable: true, is_new: true };
         let end = Instant::now() + LOCK_PATIENCE;
         // Where folders cannot be locked, as on NFS, the servers' own locks remain.
-        while matches!(folder.try_lock(), Err(TryLockError::WouldBlock)) {
+        while disk.dirs().any(|dir| matches!(dir.file().try_lock(), Err(TryLockError::WouldBlock))) {
             if Instant::now() >= end {
                 return Err(conflict(format!("{} is in use by another `dfsctl serve`", path.display()))
                     .with_hint("stop that one first"));
             }
             sleep(Duration::from_millis(20)).await;
         }
-        Ok(Self { path: path.to_owned(), lock: Arc::new(folder), is_writable: true, is_new: true })
+        Ok(disk)
     }
 
+    fn dirs(&self) -> impl Iterator<Item = &PinnedDir> {
+        std::iter::once(&self.root).chain(self.folder.get())
+    }
+
+    /// The innermost pinned directory that has the member and the backup.
+    pub fn metadata_dir(&self) -> &PinnedDir {
+        self.folder.get().unwrap_or(&self.root)
+    }
+
+    /// For messages, and for other processes to read. To write, use [`Self::pinned`].
     pub fn file(&self, name: &str) -> PathBuf {
         self.path.join(FOLDER).join(name)
     }
 
+    /// The same file on this very disk, whatever is at its path now. Only for this process, and while the disk is attached.
+    pub fn pinned(&self, name: &str) -> PathBuf {
+        self.folder
+            .get()
+            .map_or_else(|| self.root.path().join(FOLDER), |folder| folder.path().to_owned())
+            .join(name)
+    }
+
+    /// Of the folder that was locked, which need not be the one that [`inspect`] has seen before.
+    pub fn inspect(&self) -> Result<Contents, CliError> {
+        inspect(self.root.path())
+    }
+
+    pub fn write_label(&self, label: &Label) -> Result<(), CliError> {
+        if self.folder.get().is_none() {
+            // Others may fetch ca.pem, and nothing else.
+            make_folder(&self.root.path().join(FOLDER), 0o711)?;
+            let folder =
+                self.root.open_child(FOLDER).map_err(|error| CliError::io(self.file("").display(), error))?;
+            let _ = self.folder.get_or_init(|| folder).file().try_lock();
+        }
+        label.write(&self.pinned(""))
+    }
+
     /// False after it has died, or was unmounted or emptied. The kernel's cache answers, so a sleeping disk sleeps on.
     pub fn is_in_place(&self) -> bool {
-        let id = |found: std::fs::Metadata| (found.dev(), found.ino());
-        self.path.metadata().map(id).ok() == self.lock.metadata().map(id).ok()
-            && (self.is_new || File::open(self.file(LABEL)).is_ok())
+        self.dirs().all(|dir| dir.is_in_place().unwrap_or(false))
+            && (self.is_new || File::open(self.pinned(LABEL)).is_ok())
     }
 
     pub fn has_chunk_store(&self) -> bool {
-        self.path.join("IDENTITY").exists()
+        self.root.path().join("IDENTITY").exists()
     }
 
     pub fn has_member_data(&self) -> bool {
-        disk_layout::member_dir(&self.path).join("identity").exists()
+        self.pinned("member/identity").exists()
     }
 }
 
@@ -122,18 +162,15 @@ pub(super) fn inspect(path: &Path) -> Result<Contents, CliError> {
             _ => format!("run it as that user, or hand the folder over with `chown -R {user}`"),
         }));
     }
-    let label = match std::fs::read(&file) {
-        Err(error) if error.kind() == ErrorKind::NotFound => {
-            return Ok(unlabelled(path).unwrap_or_else(Contents::Unusable));
-        }
-        read => read.and_then(|bytes| Ok(serde_json::from_slice::<serde_json::Value>(&bytes)?)),
-    };
-    if label.as_ref().is_ok_and(|label| label["format"].as_u64() > Some(FORMAT.into())) {
-        return Err(conflict(format!("{shown} was used by a newer release: start that one")));
-    }
-    match label.and_then(|label| Ok(serde_json::from_value(label)?)) {
-        Ok(label) => Ok(Contents::Labelled(label)),
-        Err(error) => Ok(Contents::Unusable(unreadable_label(&file, user, error))),
+    match Label::read_either(&folder) {
+        Ok(label) => Ok(Contents::Labelled(Box::new(label))),
+        Err(error) => match error.kind() {
+            ErrorKind::NotFound => Ok(unlabelled(path).unwrap_or_else(Contents::Unusable)),
+            ErrorKind::Unsupported => {
+                Err(conflict(format!("{shown} was used by a newer release: start that one")))
+            }
+            _ => Ok(Contents::Unusable(unreadable_label(&file, user, error))),
+        },
     }
 }
 
@@ -146,7 +183,9 @@ fn unreadable_label(file: &Path, user: u32, error: std::io::Error) -> CliError {
                     "run this as the owner of that folder, or mount the disk where this user can reach it",
                 )
         }
-        None => CliError::io(format!("reading {}", file.display()), error),
+        None => CliError::io(format!("reading {}", file.display()), error).with_hint(
+            "nothing was changed. Name the other disks of its server too, or put back a copy of this file",
+        ),
     }
 }
 
@@ -165,8 +204,7 @@ fn unlabelled(path: &Path) -> Result<Contents, CliError> {
             "nothing was changed. Name the other disks of its server too, or see docs/operations/disaster-recovery.md",
         ));
     }
-    // What Git, macOS and a NAS leave in any folder. The chunk server accepts the same.
-    disks::must_be_empty(path, &[FOLDER, "LOCK", ".gitkeep", ".DS_Store", "@eaDir"])?;
+    disks::must_be_empty(path, &[FOLDER, "LOCK"])?;
     // A crash during the first write leaves this.
     disks::must_be_empty(&path.join(FOLDER), &["serve.json.new"])?;
     Ok(if path.exists() { Contents::Empty } else { Contents::NoFolder })

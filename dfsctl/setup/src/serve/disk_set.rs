@@ -5,11 +5,11 @@ use std::path::Path;
 use super::disk::{self, Contents, Disk};
 use super::files::make_folder;
 use super::instance::Instance;
-use super::manifest::{DiskRecord, MemberState};
+use super::manifest::{DiskRecord, Label, MemberState};
 use crate::CliError;
 use crate::dev::conflict;
 use crate::machine::adoption;
-use crate::machine::disk_layout::MEMBERS;
+use crate::machine::disk_layout::FOLDER;
 
 impl Instance {
     /// The number of the disk in `path`, if it is one of this machine.
@@ -56,7 +56,24 @@ impl Instance {
         }
     }
 
+    /// Locks the folder that was found to be disk `number`, or to be empty. Another disk may have been mounted there since.
+    pub async fn lock_as(&self, path: &Path, number: Option<u32>) -> Result<Disk, CliError> {
+        let disk = Disk::lock(path).await?;
+        let contents = disk.inspect()?;
+        let is_same = match number {
+            Some(_) => self.recognize(disk.root.path(), &contents)? == number,
+            None => matches!(contents, Contents::Empty),
+        };
+        let message =
+            format!("{} has just been replaced, or taken by another `dfsctl serve`", path.display());
+        if is_same { Ok(disk) } else { Err(conflict(message)) }
+    }
+
     pub fn attach(&mut self, number: u32, disk: Disk) {
+        if let Some(error) = Label::damage(&disk.pinned("")) {
+            let file = disk.file(disk::LABEL);
+            self.output.warning(format!("{} is damaged ({error}): an intact copy stands in", file.display()));
+        }
         let record = self.manifest.disks.entry(number).or_default();
         (record.path, record.mount_depth) = (disk.path.clone(), disk::mount_depth(&disk.path));
         self.disks.insert(number, disk);
@@ -71,13 +88,13 @@ impl Instance {
     pub async fn take(&mut self, path: &Path) -> Result<(), CliError> {
         let (contents, shown) = (disk::inspect(path)?, path.display());
         if let Some(number) = self.recognize(path, &contents)? {
-            if matches!(contents, Contents::Unusable(_))
-                && self.warnings.contains_key(&format!("lost {number}"))
-            {
+            let has_label =
+                matches!(contents, Contents::Labelled(_)) && path.join(FOLDER).join(disk::LABEL).exists();
+            if !has_label && self.warnings.contains_key(&format!("lost {number}")) {
                 // It may be in the midst of being wiped.
                 return Err(conflict(format!("{shown} has lost its label: the next start writes it again")));
             }
-            self.attach(number, Disk::lock(path).await?);
+            self.attach(number, self.lock_as(path, Some(number)).await?);
             self.output.note(format!("{shown} is back"));
             return Ok(());
         }
@@ -86,20 +103,19 @@ impl Instance {
             (Contents::Unusable(error), _) => return Err(error),
             (Contents::NoFolder, None) if self.missing_disks().next().is_none() => make_folder(path, 0o755)?,
             (Contents::NoFolder, _) => return Err(conflict(format!("{shown} does not exist"))),
-            (_, Some((_, old))) if disk::mount_depth(path) < old.mount_depth => {
-                return Err(conflict(format!("{shown} is empty, and no disk is mounted there any more")));
-            }
             _ => {}
+        }
+        // Locked first: if the disk is unmounted after this test, the folder that was locked is not in place.
+        let locked = self.lock_as(path, None).await;
+        if former.is_some_and(|(_, old)| disk::mount_depth(path) < old.mount_depth) {
+            return Err(conflict(format!("{shown} is empty, and no disk is mounted there any more")));
         }
         rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(|error| {
             let user = rustix::process::geteuid().as_raw();
             CliError::io(format!("user {user} cannot write to {shown}"), error.into())
                 .with_hint(format!("hand the folder over with `chown {user}`, or run this as its owner"))
         })?;
-        let disk = Disk::lock(path).await?;
-        if disk.file(disk::LABEL).exists() {
-            return Err(conflict(format!("another `dfsctl serve` has just taken {shown}")));
-        }
+        let disk = locked?;
         let replaced = self.missing_disks().find(|(_, record)| record.path == path).map(|(number, _)| number);
         let number = replaced.unwrap_or_else(|| self.manifest.disks.keys().last().map_or(1, |last| last + 1));
         if let Some(record) = self.manifest.disks.get_mut(&number) {
@@ -146,9 +162,9 @@ impl Instance {
                     Err(conflict(format!("{name} was removed from the cluster: leave {path} out")))
                 }
                 // One of more members is about to be removed too.
-                (true, true) if self.manifest.members.len() < MEMBERS => {
+                (true, true) if self.manifest.needs_removed_members() => {
                     Err(conflict(format!("{name} was removed from the cluster, but {path} still has a metadata server"))
-                        .with_hint("keep that folder until the cluster has three of them, as it has with three other disks"))
+                        .with_hint("keep that folder until a metadata server on another disk takes its place: add a folder"))
                 }
                 _ => Ok(()),
             };

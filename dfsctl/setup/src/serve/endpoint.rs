@@ -25,7 +25,9 @@ pub(super) struct EndpointArgs {
     #[arg(long, env = "DFS_SERVE_LISTEN", value_name = "IP", default_value = "0.0.0.0", value_parser = parse_listen)]
     listen: IpAddr,
     /// No TLS on these ports: whoever sees the traffic can read files and console passwords
-    #[arg(long, env = "DFS_SERVE_PLAIN_HTTP", value_parser = parse_switch)]
+    #[arg(long, env = "DFS_SERVE_PLAIN_HTTP", value_name = "true|false", value_parser = parse_switch)]
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value = "false", default_missing_value = "true", hide_default_value = true)]
     plain_http: bool,
     /// Your own certificate: a folder of MinIO, certbot or Kubernetes, or a PEM file; reread at SIGHUP
     #[arg(long, env = "DFS_SERVE_CERTIFICATE", value_name = "DIR_OR_FILE")]

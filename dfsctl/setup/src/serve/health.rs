@@ -11,7 +11,6 @@ use futures::future::select_ok;
 use serde_json::json;
 use transport::{Dialer, Expect, Role, Tls};
 
-use super::disk::LABEL;
 use super::instance::Instance;
 use super::manifest::Label;
 use crate::dev::spawn::find_program;
@@ -52,8 +51,7 @@ async fn probe(dirs: &[PathBuf], context: &Context) -> Result<(), CliError> {
 
 /// One is enough: a restart does not mend a dead disk.
 async fn probe_chunk_servers(config: &Path) -> Result<(), CliError> {
-    let Label { manifest, .. } = serde_json::from_str(&text_file::read(&config.with_file_name(LABEL))?)
-        .map_err(|error| CliError::failed(format!("{LABEL}: {error}")))?;
+    let Label { manifest, .. } = Label::read(&config.with_file_name(""))?;
     let dialer =
         &Dialer::new(Tls::client(text_file::read(&config.with_file_name("ca.pem"))?.as_bytes(), None)?);
     let mut probes = Vec::new();

@@ -5,11 +5,13 @@ use std::path::PathBuf;
 
 use dfs_client::{Client, Config, v1};
 use dfsctl_kit::machine_config::ServeNote;
+use server_kit::pinned_dir;
 use tokio::task::JoinHandle;
 
 use super::backup::BackupRun;
 use super::disk::{self, Contents, Disk};
 use super::endpoint::Endpoint;
+use super::former_server;
 use super::kit::{self, Kit};
 use super::manifest::{Manifest, Phase};
 use super::processes::Process;
@@ -60,13 +62,17 @@ impl Instance {
         for path in &options.paths {
             let is_labelled = matches!(disk::inspect(path)?, Contents::Labelled(_));
             let lock = if is_labelled { Some(Disk::lock(path).await?) } else { None };
-            found.push((path, disk::inspect(path)?, lock));
+            let contents = lock.as_ref().map_or_else(|| disk::inspect(path), Disk::inspect)?;
+            found.push((path, contents, lock));
         }
         let labels = found.iter().filter_map(|(_, contents, _)| match contents {
             Contents::Labelled(label) => Some(&label.manifest),
             _ => None,
         });
-        let saved = labels.max_by_key(|manifest| manifest.generation).cloned().unwrap_or_default();
+        // A disk that was put back and has run alone may have the highest generation, and know nothing of the others.
+        let newest = labels.clone().max_by_key(|manifest| (manifest.disks.len(), manifest.generation));
+        let generation = labels.map(|manifest| manifest.generation).max().unwrap_or(0);
+        let saved = Manifest { generation, ..newest.cloned().unwrap_or_default() };
         let mut manifest = saved.clone();
         manifest.kit = options.kit.as_deref().map(disk::absolute).transpose()?.or(manifest.kit);
         if let Some(dir) = manifest.kit.as_deref().map(disk::real_path)
@@ -91,7 +97,11 @@ impl Instance {
             (_, Some(source)) if source.backup.cluster_id != manifest.cluster_id => {
                 return Err(restore::of_another_cluster(source));
             }
-            (Err(_), None) if is_unused => (draw_cluster(&mut manifest, options)?, true),
+            (Err(_), None) if is_unused => {
+                let kit = draw_cluster(&mut manifest, options)?;
+                former_server::check(&options.paths, output)?;
+                (kit, true)
+            }
             (read, _) => (read?, false),
         };
         let mut instance = Self {
@@ -118,7 +128,9 @@ impl Instance {
             };
             match (number, contents, lock) {
                 (Some(number), _, Some(disk)) => instance.attach(number, disk),
-                (Some(number), _, None) => instance.attach(number, Disk::lock(path).await?),
+                (Some(number), _, None) => {
+                    instance.attach(number, instance.lock_as(path, Some(number)).await?)
+                }
                 (None, Contents::Unusable(error), _) if !instance.had_disk_at(path) => return Err(error),
                 (None, ..) => others.push(path),
             }
@@ -201,7 +213,7 @@ impl Instance {
             Ok(_) => drop(self.warnings.remove(subject)),
             Err(error) => {
                 let hint = error.hint.as_ref().map(|hint| format!(" ({hint})")).unwrap_or_default();
-                let text = format!("{}{hint}", error.message);
+                let text = pinned_dir::shown(&format!("{}{hint}", error.message)).into_owned();
                 if self.warnings.insert(subject.to_owned(), text.clone()).as_ref() != Some(&text) {
                     self.output.warning(text);
                 }
@@ -219,7 +231,7 @@ pub(super) fn kit_dirs<'d>(
     let in_use = disks.filter(|(number, _)| !manifest.is_retired(**number));
     match &manifest.kit {
         Some(dir) => vec![dir.clone()],
-        None => in_use.map(|(_, disk)| disk.file(kit::FOLDER)).collect(),
+        None => in_use.map(|(_, disk)| disk.pinned(kit::FOLDER)).collect(),
     }
 }
 

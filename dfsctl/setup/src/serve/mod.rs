@@ -7,8 +7,9 @@
 //! DIR/                    the data directory of its chunk server
 //!   metadata/
 //!     serve.json          the manifest: all disks, ports and servers' keys; the highest generation counts
+//!     serve.json.copy     stands in if that is damaged
 //!     ca.pem dfsctl.toml admin.key s3.env servers/     derived from it at each start, so not fsynced
-//!     recovery-kit/       master.key ca.pem ca.key, unless --kit names another folder
+//!     recovery-kit/       master.key ca.pem ca.key client/, unless --kit names another folder
 //!     member/  backup/    the data directory of a metadata server, or a backup, on the disks that have one
 //! ```
 
@@ -19,12 +20,16 @@ mod credentials;
 mod disk;
 mod disk_set;
 mod endpoint;
+mod env_file;
 mod files;
 mod first_buckets;
+mod former_server;
 mod greeting;
 mod health;
+mod history;
 mod instance;
 mod kit;
+mod label;
 mod manifest;
 mod membership;
 mod network;
@@ -33,6 +38,7 @@ mod refill;
 mod restore;
 mod root_key;
 mod start;
+mod switch_words;
 mod upkeep;
 mod variables;
 
@@ -41,9 +47,12 @@ use std::path::PathBuf;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::cluster::token::OfferArgs;
+use crate::machine::disks::with_named_paths;
 use crate::machine::restore::source::{Source, SourceOptions};
 use crate::{CliError, Context};
-pub use backup_keys::{backups_must_not_need, is_served_key_file};
+pub use backup_keys::{ServedDisks, backups_must_not_need, folders_of_older_keys, is_served_key_file};
+pub(crate) use credentials::ADMIN_KEY_LABEL;
+pub(crate) use files::make_folder;
 use endpoint::EndpointArgs;
 use first_buckets::FirstBuckets;
 use instance::Instance;
@@ -69,7 +78,7 @@ Examples:
 #[command(after_help = format!("{}\n\n{KEY_COMMAND_HELP}\n\n{EXAMPLES}", variables::HELP))]
 pub struct ServeArgs {
     /// One folder for each disk: empty, or used by this command before
-    #[arg(value_name = "DIR", required_unless_present = "check")]
+    #[arg(value_name = "DIR", required_unless_present_any = ["check", "normalize_env"])]
     dirs: Vec<PathBuf>,
     /// How clients and other machines reach this one. Machines can join only with it [env: DFS_SERVE_HOST]
     #[arg(long, value_name = "[NAME=]HOST")]
@@ -88,13 +97,24 @@ pub struct ServeArgs {
     restore: Option<PathBuf>,
     #[command(flatten)]
     source: SourceOptions,
+    /// For the unit dfs-serve: print this file of variables as systemd needs it
+    #[arg(long, value_name = "FILE", hide = true, conflicts_with_all = ["dirs", "check"])]
+    normalize_env: Option<PathBuf>,
 }
 
 /// Runs the command. It watches for signals itself.
 pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
+    if let Some(file) = &args.normalize_env {
+        return env_file::print_normalized(file, context.output);
+    }
     if args.check {
         return health::check(&args.dirs, context).await;
     }
+    switch_words::refuse_values_as_folders(&std::env::args_os().collect::<Vec<_>>(), &args.dirs)?;
+    serve(args, context).await.map_err(with_named_paths)
+}
+
+async fn serve(args: ServeArgs, context: &Context) -> Result<(), CliError> {
     let source = match &args.restore {
         Some(backup) => Some(Source::open(backup, &args.source, context).await?),
         None => None,
@@ -120,7 +140,7 @@ pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         if let Some(source) = &options.restore {
             return instance.restore(source, context).await;
         }
-        instance.start(pair, buckets, context).await?;
+        instance.start_despite_clock(pair, buckets, context).await?;
         instance.keep_up(hangup).await
     });
     let outcome = tokio::select! {

@@ -3,16 +3,20 @@
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use dfs_client::v1::ServerRole;
 use dfs_types::NodeId;
 use futures::future::join_all;
 use rustix::process::Signal;
+use server_kit::pinned_dir;
+use tokio::time::{Instant, timeout};
 
 use super::disk::{Disk, LABEL};
 use super::instance::Instance;
 use super::kit::{MASTER_KEY, key_command};
 use super::manifest::{LocalServer, Phase};
+use super::network::LOOPBACK;
 use super::{variable, variables};
 use crate::CliError;
 use crate::dev::restart::{Invocation, Supervised};
@@ -22,6 +26,13 @@ use crate::machine::disk_layout::member_dir;
 /// Chunks leave little more than a member's usual reserve of up to 1 GiB, below which one full disk would stop all puts. This
 /// is the least that holds its flushes and compactions.
 pub(super) const MEMBER_RESERVE_BYTES: u64 = 512 << 20;
+const DRAIN_VARIABLE: &str = "DFS_DRAIN_SECONDS";
+/// Docker kills a container ten seconds after SIGTERM. The gateway takes a second longer than this, and the others one together.
+const GATEWAY_DRAIN_SECONDS: &str = "3";
+/// After so much of a stop, the last backup is given up.
+const LAST_BACKUP_DEADLINE: Duration = Duration::from_secs(8);
+/// It has this long also after a drain that the operator has made longer.
+const LAST_BACKUP_MINIMUM: Duration = Duration::from_secs(3);
 const DEFAULTS: [(&str, &str); 3] =
     [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain"), (server_kit::supervisor::VARIABLE, "serve")];
 /// What is meant for `serve`, what would found a cluster, and what servers cannot share.
@@ -79,10 +90,15 @@ impl Instance {
 
     /// The gateway first, whose last requests need the others.
     pub async fn stop(&mut self) -> Result<(), CliError> {
-        let mut outcome = Ok(());
+        let (mut outcome, begun) = (Ok(()), Instant::now());
         for role in [ServerRole::Gateway, ServerRole::Chunk, ServerRole::Metadata] {
             if role == ServerRole::Metadata {
-                self.last_backup().await;
+                let limit = LAST_BACKUP_DEADLINE.saturating_sub(begun.elapsed()).max(LAST_BACKUP_MINIMUM);
+                if timeout(limit, self.last_backup()).await.is_err() {
+                    self.output.warning(
+                        "the last backup of the metadata did not end in time; the one before is whole",
+                    );
+                }
             }
             let ending = self.processes.extract_if(.., |_, process| process.role == role);
             let ended = join_all(ending.map(|(_, process)| process.supervised.stop())).await;
@@ -99,12 +115,30 @@ impl Instance {
         for (name, value) in defaults.chain(sockets.map(|dir| ("DFS_SOCKET_DIR", dir.into()))) {
             changes.extend(variable(name).is_none().then(|| (name.to_owned(), Some(value))));
         }
+        // The server opens its data directory through this one, which keeps the lock for as long as the server runs.
+        let dir = match server.role {
+            ServerRole::Metadata => Some(disk.metadata_dir()),
+            ServerRole::Chunk => Some(&disk.root),
+            ServerRole::Gateway | ServerRole::Unspecified => None,
+        };
+        match dir {
+            Some(dir) => {
+                changes.push((
+                    pinned_dir::STDIN_VARIABLE.to_owned(),
+                    Some(pinned_dir::named(dir.path()).into()),
+                ));
+            }
+            None if variable(DRAIN_VARIABLE).is_none() => {
+                changes.push((DRAIN_VARIABLE.to_owned(), Some(GATEWAY_DRAIN_SECONDS.into())));
+            }
+            None => {}
+        }
         Ok(Invocation {
             program: find_program(server.role.word())?,
             arguments: self.arguments(server, disk),
             variables: changes,
             requires: disk.file(LABEL),
-            lock: server.disk.map(|_| disk.lock.clone()),
+            lock: dir.map(|dir| dir.file().clone()),
         })
     }
 
@@ -136,7 +170,8 @@ impl Instance {
                 if key_command().is_none() {
                     add("master-key-file", self.kit_dir(disk).join(MASTER_KEY).into());
                 }
-                let size = rustix::fs::statvfs(&disk.path).map_or(0, |found| found.f_blocks * found.f_frsize);
+                let size =
+                    rustix::fs::statvfs(disk.root.path()).map_or(0, |found| found.f_blocks * found.f_frsize);
                 if size / 50 > MEMBER_RESERVE_BYTES && variable("DFS_RESERVE_BYTES").is_none() {
                     add("reserve-bytes", MEMBER_RESERVE_BYTES.to_string().into());
                 }
@@ -149,7 +184,12 @@ impl Instance {
                 if let Some(key) = key.filter(|_| *name == format!("{}-meta", self.manifest.machine)) {
                     add("admin-key-file", disk.file(key).into());
                     add("initial-members", format!("{name}={}", self.manifest.address(*port)).into());
-                    add("founding-pause-ms", "0".into());
+                    // After the loss of all disks, members on other machines get the time to call.
+                    let is_all_new =
+                        matches!(self.manifest.phase, Phase::Restoring { needs_refill: true, .. });
+                    if !is_all_new || self.manifest.host == LOOPBACK {
+                        add("founding-pause-ms", "0".into());
+                    }
                 }
             }
             ServerRole::Chunk => {
