@@ -8,6 +8,7 @@ use dfsctl_kit::expiry::Expiry;
 use serde_json::json;
 
 use super::select;
+use crate::node::liveness::fresh_status;
 use crate::{CliError, Context, Exit, format};
 
 /// Members below it do not know the command.
@@ -64,7 +65,7 @@ fn reasons(findings: &[Finding]) -> String {
 }
 
 pub(super) async fn ok_to_stop(args: OkToStopArgs, context: &Context) -> Result<(), CliError> {
-    let status = context.client().await?.status().await?;
+    let status = fresh_status(&context.client().await?, context.output).await?;
     let (all, mut stopping) = (machines(&status), Vec::new());
     for typed in &args.names {
         for server in select::find_to_stop(&all, typed)?.servers {
@@ -90,7 +91,8 @@ pub(super) async fn ok_to_stop(args: OkToStopArgs, context: &Context) -> Result<
 
 pub(super) async fn maintenance(args: MaintenanceArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
-    let status = client.status().await?;
+    let status =
+        if args.end { client.status().await? } else { fresh_status(&client, context.output).await? };
     let machine = select::find_to_stop(&machines(&status), &args.name)?;
     let name = format::printable(&machine.name);
     let conflict = |message: String| CliError { exit: Exit::Conflict, ..CliError::failed(message) };

@@ -39,10 +39,37 @@ pub(crate) fn unconfirmed(status: &v1::ClusterStatusResponse) -> Vec<&str> {
     nodes.map(|node| node.node_id.as_str()).collect()
 }
 
+/// Nodes that count as alive, and have sent no heartbeat since the status `before`. A node counts as alive for seconds after it
+/// was killed, so only a later heartbeat shows that it ran at the time of `before`.
+pub(crate) fn silent_since<'s>(
+    before: &v1::ClusterStatusResponse,
+    status: &'s v1::ClusterStatusResponse,
+) -> impl Iterator<Item = &'s v1::NodeInfo> {
+    let heard: BTreeSet<_> =
+        before.nodes.iter().map(|node| (&node.node_id, node.last_heartbeat_unix_ms)).collect();
+    status.nodes.iter().filter(move |node| {
+        node.is_alive && (is_unheard(node) || heard.contains(&(&node.node_id, node.last_heartbeat_unix_ms)))
+    })
+}
+
+/// A status in which each node that is alive has been heard since this call began, or the last one before the limit.
+pub(crate) async fn fresh_status(
+    client: &Client,
+    output: Output,
+) -> dfs_client::Result<v1::ClusterStatusResponse> {
+    let before = client.status().await?;
+    settled_status(
+        client,
+        |status| silent_since(&before, status).map(|node| node.node_id.as_str()).collect(),
+        output,
+    )
+    .await
+}
+
 /// The first status in which `awaited` names no node, or the last one before the limit.
 pub(crate) async fn settled_status(
     client: &Client,
-    awaited: fn(&v1::ClusterStatusResponse) -> Vec<&str>,
+    awaited: impl Fn(&v1::ClusterStatusResponse) -> Vec<&str>,
     output: Output,
 ) -> dfs_client::Result<v1::ClusterStatusResponse> {
     let (began, mut is_told) = (Instant::now(), false);

@@ -68,7 +68,9 @@ enum NodeCommand {
         #[command(flatten)]
         countdown: Countdown,
     },
-    /// Let a server take the name of a removed node, with an empty data directory
+    /// Let a server take the name of a removed node
+    ///
+    /// Only the data directory that was removed stays refused. Empty no other: after a restore it may have the only copies.
     Allow { node: String },
 }
 
@@ -147,7 +149,10 @@ pub async fn run(args: NodeArgs, context: &Context) -> Result<(), CliError> {
         NodeCommand::Allow { node } => {
             let done = client.allow_node(&node).await?;
             context.output.result(&json!({ "node_id": node, "position": done.position }), || {
-                format!("a server called {node} may register, with an empty data directory")
+                format!(
+                    "a server called {node} may register. Leave its data directory as it is: it may have the only copies of \
+                     chunks. If that directory is the removed one, the server's log says so, and it needs a new one"
+                )
             })
         }
     }

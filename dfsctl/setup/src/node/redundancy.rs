@@ -5,7 +5,7 @@ use std::time::Duration;
 use dfs_client::Client;
 use dfs_client::v1::{self, NodeState};
 
-use super::liveness::is_unheard;
+use super::liveness::{is_unheard, silent_since};
 use crate::{CliError, Exit, Output};
 
 const POLL: Duration = Duration::from_secs(1);
@@ -18,6 +18,7 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
             "{first}. Only if the old disk is lost for good: `dfsctl node replace {name}`"
         ))
     };
+    let before = client.status().await?;
     for poll in 0..POLLS {
         let status = client.status().await?;
         if status.recovery.is_some() {
@@ -34,7 +35,7 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
                 "mount the old disk again, or start the other chunk servers that are down",
             ));
         }
-        let is_settled = is_settled(&status, name);
+        let is_settled = is_settled(&status, name) && all_answer(&before, &status, name);
         if poll == 0 || is_settled {
             match client.chunks_only_on(name).await? {
                 Some(0) if is_settled => return Ok(()),
@@ -59,7 +60,7 @@ pub(crate) async fn must_be_redundant(client: &Client, name: &str, output: Outpu
         tokio::time::sleep(POLL).await;
     }
     Err(refusal(
-        "a node is neither up nor down".to_owned(),
+        "a node is neither up nor down, or its disk hangs".to_owned(),
         "see `dfsctl node ls`, and give the same command again",
     ))
 }
@@ -77,6 +78,14 @@ fn is_settled(status: &v1::ClusterStatusResponse, name: &str) -> bool {
         }
     };
     !has_chunks || !status.nodes.iter().any(|node| is_unheard(node) || is_going_down(node))
+}
+
+/// Whether each other node whose copies count has shown since `before` that it serves them.
+fn all_answer(before: &v1::ClusterStatusResponse, status: &v1::ClusterStatusResponse, name: &str) -> bool {
+    let is_stuck = |node: &&v1::NodeInfo| node.is_alive && (node.free.is_none() || node.write_stalled_ms > 0);
+    let mut doubtful = silent_since(before, status).chain(status.nodes.iter().filter(is_stuck));
+    status.nodes.iter().all(|node| node.node_id != name || node.chunks == 0)
+        || doubtful.all(|node| node.node_id == name || node.chunks == 0)
 }
 
 #[cfg(test)]
