@@ -37,6 +37,7 @@ pub fn findings(
         found.extend(finding.map(|finding| finding.about(format!("{} {}", job.kind(), job.name))));
     }
     found.extend(same_device(status));
+    found.extend(same_machine(status));
     found.extend(kit(backups, now_ms));
     found
 }
@@ -74,6 +75,29 @@ fn same_device(status: &v1::ClusterStatusResponse) -> Option<Finding> {
         let message =
             format!("{} is on the same device as the metadata, and would be lost with it", subject(record));
         Finding::warning("backup_same_device", message, [Remedy::ScheduleBackup.step()])
+    })
+}
+
+/// The schedule that `dfsctl serve` runs by itself, to one of its own disks.
+pub(crate) fn is_of_serve(record: &v1::BackupRecord) -> bool {
+    let job = record.job();
+    job.name == "serve" && !job.content && job.cluster_machine.is_empty()
+}
+
+/// A cluster that has grown from `dfsctl serve` outlives its first machine, and the backup on that machine's disk does not.
+pub fn same_machine(status: &v1::ClusterStatusResponse) -> Option<Finding> {
+    let setup = Setup::of(status);
+    let joined = status.members.iter().filter(|one| setup.supervisor_of(&one.name) == Supervisor::Joined);
+    // A member that does not answer names no supervisor, and may be the first machine's.
+    let host = joined.filter(|member| member.reachable).map(|member| host_of(&member.address)).next()?;
+    let has_other = elsewhere(status).any(|record| record.is_scheduled() && !is_of_serve(record));
+    (Setup::began_as_serve(status) && !has_other).then(|| {
+        let message = "no scheduled backup of the metadata outlives the first machine: `dfsctl serve` backs up to its own disks";
+        let remedy = format!(
+            "copy the recovery kit to {host}, and run there as root: `dfsctl --config recovery-kit/client/dfsctl.toml cluster \
+             backup-schedule add /var/backups/dfs`; then delete that copy of the kit"
+        );
+        Finding::warning("backup_same_machine", message, [Remedy::ScheduleBackup.step().worded(remedy)])
     })
 }
 

@@ -15,6 +15,7 @@ mod copies;
 mod finding;
 mod history;
 mod lost_chunks;
+mod metadata_spreading;
 mod remedy;
 mod repair;
 mod report;

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 
 use crate::{
     Finding, HostNames, RepairActivity, Setup, backups, certificates, cluster, copies, lost_chunks,
-    maintenance, repair, servers, single_failures, survival, versions,
+    maintenance, metadata_spreading, repair, servers, single_failures, survival, versions,
 };
 
 /// What findings need beside the status. Only administrators may see the last five.
@@ -56,6 +56,7 @@ pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, 
     found.extend(cluster::findings(status));
     found.extend(repair::of_outage(status, facts.repair));
     found.extend(copies::rising(status));
+    found.extend(metadata_spreading::finding(status));
     let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
     restricted.extend(copies::unwritable(status, &facts.unwritable_buckets));
     restricted.extend(cluster::of_workers(&facts.workers));

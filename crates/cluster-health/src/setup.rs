@@ -45,6 +45,17 @@ impl<'s> Setup<'s> {
         Self { common, served, has_other_machines }
     }
 
+    /// Whether `dfsctl serve` runs all servers.
+    pub fn is_one_served_machine(&self) -> bool {
+        self.common == Some(Supervisor::Serve)
+    }
+
+    /// Whether the first machine runs `dfsctl serve`, or did so. Its backup schedule tells that while it is down.
+    pub fn began_as_serve(status: &v1::ClusterStatusResponse) -> bool {
+        let mut records = status.backups.iter().flat_map(|backups| &backups.records);
+        !Setup::of(status).served.is_empty() || records.any(crate::backups::is_of_serve)
+    }
+
     /// `name` is that of a server or of a machine.
     pub fn supervisor_of(&self, name: &str) -> Supervisor {
         match machine_of(name) {

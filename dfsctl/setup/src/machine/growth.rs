@@ -30,6 +30,11 @@ pub(crate) async fn settle(client: &Client, context: &Context) -> Result<Vec<Str
             ));
         }
     }
+    if let Some(finding) = cluster_health::backups::same_machine(&status) {
+        context
+            .output
+            .warning(format::printable(&format!("{}. To add one, {}", finding.message, finding.remedy)));
+    }
     if local.is_empty() {
         return Ok(lines);
     }
