@@ -11,6 +11,8 @@ use crate::CliError;
 
 const PREFIX: &str = "dfsjoin1_";
 const CHECKSUM_BYTES: usize = 4;
+/// In the gateway's byte, of which older releases only ask whether it is 0.
+const PORTS_OF_SERVE: u8 = 2;
 pub(crate) const MAX_TEXT_BYTES: usize = 16 << 10;
 
 /// Not `Debug`: it holds the secret.
@@ -22,6 +24,8 @@ pub(crate) struct JoinToken {
     /// Host and roles, for the joiner's checks of its own machine. The cluster goes by its row alone.
     pub offer: v1::JoinOffer,
     pub metadata: Vec<String>,
+    /// The cluster began as `dfsctl serve`, so a gateway gets its console and its port for share links.
+    pub has_ports_of_serve: bool,
 }
 
 impl JoinToken {
@@ -42,7 +46,8 @@ impl JoinToken {
         let mut bytes =
             Zeroizing::new([&self.cluster.0[..], &self.root_key.0, self.secret.expose()].concat());
         bytes.extend((offer.metadata_port as u16).to_be_bytes());
-        bytes.extend([u8::from(offer.gateway), offer.disks as u8]);
+        let ports = if offer.gateway && self.has_ports_of_serve { PORTS_OF_SERVE } else { 0 };
+        bytes.extend([u8::from(offer.gateway) | ports, offer.disks as u8]);
         bytes.extend(format!("{},{}", offer.host, self.metadata.join(",")).bytes());
         let checksum = blake3::hash(&bytes);
         bytes.extend(&checksum.as_bytes()[..CHECKSUM_BYTES]);
@@ -93,6 +98,7 @@ impl JoinToken {
             secret: Secret::new(*secret),
             offer,
             metadata,
+            has_ports_of_serve: gateway & PORTS_OF_SERVE != 0,
         })
     }
 }
@@ -113,6 +119,7 @@ mod tests {
                 ..Default::default()
             },
             metadata: vec!["a.example:8080".into(), "[fd00::1]:8080".into()],
+            has_ports_of_serve: false,
         }
     }
 

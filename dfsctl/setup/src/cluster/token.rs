@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use chunk_format::keys::random_secret;
+use cluster_health::Setup;
 use cluster_health::machines::{host_of, machines};
 use dfs_client::Client;
 use dfs_client::v1::{self, ServerRole};
@@ -190,6 +191,7 @@ pub(crate) async fn create(
         secret: random_secret(&OsEntropy),
         offer: offer.clone(),
         metadata: status.members,
+        has_ports_of_serve: offer.gateway && Setup::began_as_serve(&client.status().await?),
     };
     client.create_join_token(&token.secret_hash(), offer, lifetime_ms).await?;
     let expires_at = format::time(status.now.unwrap_or_default().unix_ms + lifetime_ms);

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::content_report::add_fields;
 use crate::interrupted::quoted;
+use crate::machine::network::CHUNK_PORTS;
 use crate::pki::split_address;
 use crate::{format, table};
 
@@ -64,16 +65,29 @@ pub(super) fn to_text(backup: &Backup, source: &str) -> String {
         )),
         false => table::table(header, &["ROLE", "DISK"], servers.iter().map(row)),
     };
+    if let Some(disks) = served_disks(backup) {
+        let folders: Vec<String> = (1..=disks).map(|number| format!("DIR{number}")).collect();
+        let line = format::printable(&format!("dfsctl serve {} --restore {source}", folders.join(" ")));
+        return format!(
+            "{head}\n\n{body}\n\nTo bring it back, stop the server, and name a folder for each disk. Name the disks that have \
+             survived, and\nan empty folder for each lost one. Add `--kit DIR` with the recovery kit, unless a surviving disk has \
+             it:\n\n  {line}"
+        );
+    }
     let line = format!("dfsctl cluster init {} --restore {source} --kit recovery-kit", init_machines(backup));
-    let mut text = format!(
+    format!(
         "{head}\n\n{body}\n\nTo bring it back, as root on the first machine, with a --disk for each of its mount points:\n\n  {}",
         format::printable(&line)
-    );
-    if only_machine(backup).is_some() {
-        text +=
-            "\n\nFor `dfsctl serve`, give that command empty folders and the same flags from --restore on.";
-    }
-    text
+    )
+}
+
+/// The number of disks, if the backup is of `dfsctl serve` alone. No backup names its supervisor, but the chunk servers of
+/// `cluster init` have ports of their own.
+fn served_disks(backup: &Backup) -> Option<usize> {
+    only_machine(backup)?;
+    let nodes = backup.topology.iter().filter(|server| server.role == ServerRole::Chunk.word());
+    let ports: Vec<u16> = nodes.filter_map(|node| Some(split_address(&node.address)?.1)).collect();
+    (!ports.is_empty() && !ports.iter().any(|port| CHUNK_PORTS.contains(port))).then_some(ports.len())
 }
 
 /// Those with a metadata server first, because `cluster init` gives the first ones all roles. Then the disks of the first.

@@ -144,6 +144,11 @@ impl Installation {
         values.extend(server.data_dir.iter().map(|dir| ("data_dir", dir.display().to_string())));
         match server.ports[..] {
             [s3, web] => values.extend([("s3_listen", listen(s3)), ("web_listen", listen(web))]),
+            [s3, console, web] => values.extend([
+                ("s3_listen", listen(s3)),
+                ("web_listen", listen(web)),
+                ("console_listen", listen(console)),
+            ]),
             [port] => values.extend([("listen", listen(port)), ("advertise", reached(port))]),
             _ => {}
         }
@@ -168,10 +173,26 @@ impl Installation {
                 .filter(|(_, value)| !value.is_empty())
                 .map(|(name, value)| setting(name, value)),
         );
+        if let [_, _console, _] = server.ports[..] {
+            text += &setting("console_any_host", true);
+        }
         if server.role != ServerRole::Metadata {
             text += &metadata_setting(&self.metadata);
         }
         text
+    }
+
+    /// Of a gateway that has a console. The table of servers has its port for S3.
+    pub fn other_ports(&self) -> Option<String> {
+        let url = |port: u16| format!("https://{}", address(&self.offer.host, port.into()));
+        self.plan.servers.iter().find_map(|server| match server.ports[..] {
+            [_, console, web] => Some(format!(
+                "The console is at {}, and share links are served at {}.",
+                url(console),
+                url(web)
+            )),
+            _ => None,
+        })
     }
 
     fn warn_of_disks(&self, output: Output) -> Result<(), CliError> {

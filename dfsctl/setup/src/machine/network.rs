@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::net::{TcpListener, TcpStream, lookup_host};
 
 use crate::{CliError, Exit};
 
-const FIRST_CHUNK_PORT: u16 = 3001;
+pub(crate) const CHUNK_PORTS: Range<u16> = 3001..4001;
 const IN_USE: &str = "is in use on this machine";
 const SELF_TEST: Duration = Duration::from_secs(5);
 
@@ -56,7 +57,7 @@ impl PortAllocator {
     }
 
     pub fn take_for_chunk_server(&mut self) -> Result<u16, CliError> {
-        self.take_from(FIRST_CHUNK_PORT)
+        self.take_from(CHUNK_PORTS.start)
     }
 
     pub fn take_from(&mut self, first: u16) -> Result<u16, CliError> {

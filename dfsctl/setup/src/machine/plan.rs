@@ -18,6 +18,10 @@ use super::system::ServiceUser;
 use super::{METADATA_DIR, disks};
 use crate::{CliError, Exit, text_file};
 
+const WEB_PORT: u16 = 9001;
+const CONSOLE_PORT_OF_SERVE: u16 = 9001;
+const WEB_PORT_OF_SERVE: u16 = 9002;
+
 #[derive(clap::Args, Debug)]
 pub(super) struct MachineArgs {
     #[command(flatten)]
@@ -25,22 +29,28 @@ pub(super) struct MachineArgs {
     /// The gateway's port for S3
     #[arg(long, value_name = "PORT", default_value_t = 9000)]
     s3_port: u16,
-    /// The gateway's port for browsers and share links
-    #[arg(long, value_name = "PORT", default_value_t = 9001)]
-    web_port: u16,
+    /// The gateway's port for browsers and share links [default: 9001; 9002 in a cluster that began as `dfsctl serve`]
+    #[arg(long, value_name = "PORT")]
+    web_port: Option<u16>,
+    /// The gateway's port for the web console [default: no console; 9001 in a cluster that began as `dfsctl serve`]
+    #[arg(long, value_name = "PORT")]
+    console_port: Option<u16>,
     /// A shell command that prints the master key file. The metadata server runs it as the user dfs, and gets no such file
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub master_key_command: Option<String>,
     /// No other machine is named, so the metadata goes onto the disks.
     #[arg(skip)]
     pub is_alone: bool,
+    /// As the join token says.
+    #[arg(skip)]
+    pub has_ports_of_serve: bool,
 }
 
 pub(super) struct PlannedServer {
     pub role: ServerRole,
     pub key: ServerKey,
     pub data_dir: Option<PathBuf>,
-    /// Two for a gateway: S3 and web. The last one answers probes.
+    /// For a gateway: S3, perhaps the console, and web. The last one answers probes.
     pub ports: Vec<u16>,
     /// An earlier run of the same command has written its files.
     pub is_installed: bool,
@@ -199,10 +209,20 @@ impl MachineArgs {
             ServerRole::Metadata => vec![
                 allocator.take(offer.metadata_port as u16, "where the machine is named: NAME=HOST:PORT")?,
             ],
-            ServerRole::Gateway => vec![
-                allocator.take_for_gateway(self.s3_port, "with --s3-port")?,
-                allocator.take_for_gateway(self.web_port, "with --web-port")?,
-            ],
+            ServerRole::Gateway => {
+                let usual = if self.has_ports_of_serve { WEB_PORT_OF_SERVE } else { WEB_PORT };
+                let s3 = allocator.take_for_gateway(self.s3_port, "with --s3-port")?;
+                let web = allocator.take_for_gateway(self.web_port.unwrap_or(usual), "with --web-port")?;
+                let mut take = |port| allocator.take_for_gateway(port, "with --console-port");
+                let console = match self.console_port {
+                    Some(port) => Some(take(port)?),
+                    None if !self.has_ports_of_serve => None,
+                    // An operator who has moved the other ports may have given this one to another server.
+                    None if self.web_port.is_some() => take(CONSOLE_PORT_OF_SERVE).ok(),
+                    None => Some(take(CONSOLE_PORT_OF_SERVE)?),
+                };
+                [s3].into_iter().chain(console).chain([web]).collect()
+            }
             ServerRole::Chunk | ServerRole::Unspecified => vec![allocator.take_for_chunk_server()?],
         })
     }
