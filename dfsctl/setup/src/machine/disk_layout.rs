@@ -70,23 +70,10 @@ impl DiskLayout {
         Self { members, backup: backup.as_ref().and_then(in_use).or(backup) }
     }
 
-    /// What may die, and what is lost then.
-    pub fn describe(&self) -> String {
-        let disks: Vec<String> = self.members.iter().map(|disk| disk.display().to_string()).collect();
-        let (disks, minutes) = (disks.join(", "), BACKUP_PERIOD_MS / 60_000);
-        match &self.backup {
-            Some(other) => format!(
-                "The metadata is on {disks}, and is backed up to {} every {minutes} minutes.\nIf {disks} dies, the service stops \
-                 until you restore that backup, and what was written after it is lost.\nWhile either disk is dead, buckets with two copies take no puts.",
-                backup_dir(other).display()
-            ),
-            None if self.members.len() == 1 => {
-                format!(
-                    "The metadata and all files are on one device, that of {disks}. If it dies, they are lost."
-                )
-            }
-            None => format!("The metadata is on each of {disks}. Any one disk may die."),
-        }
+    /// Whether two of its folders are on one device.
+    pub fn shares_device(&self) -> bool {
+        let mut seen = BTreeSet::new();
+        !self.members.iter().chain(&self.backup).all(|disk| seen.insert(backing_of(disk).device))
     }
 }
 

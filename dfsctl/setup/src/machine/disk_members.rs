@@ -19,7 +19,7 @@ use super::network::PortAllocator;
 use super::plan::{MachinePlan, PlannedServer};
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, systemctl};
-use super::{renew, self_join};
+use super::{protection, renew, self_join};
 use crate::{CliError, Context, Exit, Output, cluster};
 
 const START_LIMIT: Duration = Duration::from_secs(120);
@@ -80,19 +80,23 @@ pub(super) async fn complete(
     Ok(DiskMembers { layout: Some(layout), added })
 }
 
-/// For a join that has brought disks. A machine that is a whole cluster has an admin key.
-pub(super) async fn after_join(staged: &StagedKeys, context: &Context) -> Result<DiskMembers, CliError> {
+/// For a join that has brought disks. A machine that is a whole cluster has an admin key. Returns the new members, and
+/// what the loss of a disk would cost.
+pub(super) async fn after_join(
+    staged: &StagedKeys,
+    context: &Context,
+) -> Result<(Vec<StartedServer>, Option<String>), CliError> {
     let servers = LocalServer::all()?;
     let Some(member) = servers.iter().find(|server| server.settings.member_disk().is_some()) else {
-        return Ok(DiskMembers::default());
+        return Ok(Default::default());
     };
     let Some(client) = member.admin(context).await? else {
         context.output.warning("without an admin key, the metadata gets no copy on the new disks");
-        return Ok(DiskMembers::default());
+        return Ok(Default::default());
     };
     let members = complete(&client, &[], staged, context.output).await?;
     cluster::backup::follow_layout(members.layout.as_ref(), &client, context.output).await?;
-    Ok(members)
+    Ok((members.added, protection::describe_settled(members.layout.as_ref(), &client).await))
 }
 
 async fn install(

@@ -13,7 +13,7 @@ use super::install::{Installation, server_table};
 use super::plan::{MachineArgs, MachinePlan};
 use super::staging::StagedKeys;
 use super::system::{ServiceUser, write_public};
-use super::{RECOVERY_KIT, admin, disk_members, growth, installed, key_command, renew, restore};
+use super::{RECOVERY_KIT, admin, disk_members, growth, installed, key_command, protection, renew, restore};
 use crate::cluster::token::{self, OfferArgs};
 use crate::pki::kit::RecoveryKit;
 use crate::{CliError, Context, Exit, text_file};
@@ -134,6 +134,7 @@ pub(crate) async fn run(mut args: InitArgs, context: &Context) -> Result<(), Cli
     let backups = crate::cluster::backup::set_up(&client, &kit, context.output).await;
     crate::cluster::backup::follow_layout(on_disks.layout.as_ref(), &client, context.output).await?;
     staged.finish()?;
+    let protection = protection::describe_settled(on_disks.layout.as_ref(), &client).await;
 
     let value = json!({
         "cluster_id": cluster.to_string(),
@@ -146,7 +147,7 @@ pub(crate) async fn run(mut args: InitArgs, context: &Context) -> Result<(), Cli
     context.output.result(&value, || {
         let mut parts = vec![format!("Cluster {cluster} runs on this machine."), server_table(&servers)];
         parts.extend(tokens.iter().map(|token| token.instructions(&args.machine.disks)));
-        parts.extend(on_disks.layout.map(|layout| layout.describe()));
+        parts.extend(protection);
         parts.push(backups);
         parts.extend(others.is_empty().then(|| format!("For a second and a third machine: {}", growth::TOKEN_LINE)));
         parts.extend(admin.s3_env.iter().map(|file| format!("For S3 tools: . {}", file.display())));

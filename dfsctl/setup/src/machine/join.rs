@@ -59,12 +59,13 @@ pub struct JoinArgs {
     machine: MachineArgs,
 }
 
-pub async fn run(args: JoinArgs, context: &Context) -> Result<(), CliError> {
+pub async fn run(mut args: JoinArgs, context: &Context) -> Result<(), CliError> {
     let text = match args.token_file {
         Some(file) => crate::blocking(move || read_token(&file)).await??,
         None => Zeroizing::new(args.token.unwrap_or_default()),
     };
     let token = JoinToken::parse(&text)?;
+    args.machine.has_ports_of_serve = token.has_ports_of_serve;
     let user = ServiceUser::find().await?;
     let staged = StagedKeys::open(&token.id())?;
     let roles = if args.roles.is_empty() { token.roles() } else { args.roles };
@@ -81,14 +82,17 @@ pub async fn run(args: JoinArgs, context: &Context) -> Result<(), CliError> {
     let installation = enroll(&token, plan, &staged.envelope_key()?, ask, context.output).await?;
     installation.write(None)?;
     let mut servers = installation.start(context.output).await?;
-    let on_disks = Box::pin(disk_members::after_join(&staged, context)).await?;
-    servers.extend(on_disks.added);
+    let (added, protection) = Box::pin(disk_members::after_join(&staged, context)).await?;
+    servers.extend(added);
     renew::after_setup(context.output).await;
     staged.finish()?;
     let value = json!({ "cluster_id": token.cluster.to_string(), "servers": servers });
     context.output.result(&value, || {
-        let layout = on_disks.layout.map(|layout| format!("\n\n{}", layout.describe())).unwrap_or_default();
-        format!("This machine has joined cluster {}.\n\n{}{layout}", token.cluster, server_table(&servers))
+        let mut parts = vec![format!("This machine has joined cluster {}.", token.cluster)];
+        parts.push(server_table(&servers));
+        parts.extend(installation.other_ports());
+        parts.extend(protection);
+        parts.join("\n\n")
     })
 }
 

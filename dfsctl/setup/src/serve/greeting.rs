@@ -5,6 +5,7 @@ use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::Path;
 
+use dfs_client::Client;
 use serde_json::json;
 
 use super::disk::is_volatile;
@@ -14,10 +15,22 @@ use super::network::LOOPBACK;
 use super::root_key::RootKey;
 use crate::interrupted::quoted;
 use crate::machine::disk_layout::DiskLayout;
+use crate::machine::protection;
 use crate::{CliError, Context};
 
+/// The subject under which the last statement is kept.
+const PROTECTION: &str = "protection";
+
 impl Instance {
-    pub fn greet(&self, access_key: Option<&str>, context: &Context) -> Result<(), CliError> {
+    pub async fn greet(
+        &mut self,
+        access_key: Option<&str>,
+        client: &Client,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        let protection =
+            self.assess_protection(client).await.unwrap_or_else(|| protection::UNKNOWN.to_owned());
+        self.warnings.insert(PROTECTION.to_owned(), protection.clone());
         let (home, endpoint) = (self.home()?, &self.endpoint);
         let (config, s3_env) = (home.file("dfsctl.toml"), home.file("s3.env"));
         let (ca, kit) = (endpoint.ca_of_ports(&home.file("ca.pem")), self.kit_dir(home));
@@ -49,7 +62,7 @@ impl Instance {
                 disk.path.display()
             ));
         }
-        lines.push(self.protection());
+        lines.push(protection.clone());
         if self.manifest.host == LOOPBACK {
             lines.push("Other machines can join only if --host names an address of this one.".into());
         }
@@ -65,7 +78,7 @@ impl Instance {
             "config": config,
             "s3_env": s3_env,
             "master_key": key_file,
-            "protection": self.protection(),
+            "protection": protection,
         });
         if let Err(error) = notify_systemd() {
             self.output.warning(format!("systemd was not told that the server is ready: {error}"));
@@ -106,26 +119,32 @@ impl Instance {
         lines
     }
 
-    /// What the death of a disk would cost.
-    fn protection(&self) -> String {
+    /// Says what the death of a disk would cost, whenever that has changed.
+    pub async fn follow_protection(&mut self, client: &Client) {
+        if let Some(text) = self.assess_protection(client).await
+            && self.warnings.insert(PROTECTION.to_owned(), text.clone()).as_ref() != Some(&text)
+        {
+            self.output.note(text);
+        }
+    }
+
+    /// What the death of a disk would cost. None if the cluster cannot tell now.
+    async fn assess_protection(&self, client: &Client) -> Option<String> {
         if self.missing_disks().next().is_some() {
-            return "A disk is missing: the loss of another one may lose files.".into();
+            return Some("A disk is missing: the loss of another one may lose files.".into());
         }
         if self.manifest.has_peers {
-            return "Other machines have joined: `dfsctl cluster status` says what may fail.".into();
+            return Some("Other machines have joined: `dfsctl cluster status` says what may fail.".into());
         }
         let path = |number: u32| self.manifest.disks[&number].path.clone();
         let members: Vec<_> = self.manifest.own_members().map(|(number, _)| path(number)).collect();
         if members.len() == 2 {
-            return "The metadata needs both of its disks. With a third one, any one may die.".into();
+            return Some(
+                "The metadata needs both of its disks: the loss of either one stops the server.".into(),
+            );
         }
         let backup = self.backup_plan().filter(|_| members.len() == 1).map(|(number, _)| path(number));
-        let used: Vec<_> = members.iter().chain(&backup).cloned().collect();
-        let (text, devices) = (DiskLayout { members, backup }.describe(), DiskLayout::of(&used));
-        match devices.members.len() + usize::from(devices.backup.is_some()) < used.len() {
-            true => text + "\nBut these folders share a device, and die together with it.",
-            false => text,
-        }
+        protection::describe(&DiskLayout { members, backup }, client).await
     }
 }
 

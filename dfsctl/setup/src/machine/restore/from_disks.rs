@@ -110,6 +110,7 @@ pub(in crate::machine) async fn run(
         )));
     }
 
+    let protection = crate::machine::protection::describe_settled(on_disks.layout.as_ref(), &client).await;
     let value = json!({
         "cluster_id": cluster.to_string(),
         "servers": servers,
@@ -122,7 +123,7 @@ pub(in crate::machine) async fn run(
         let mut parts =
             vec![format!("Cluster {cluster} runs on this machine again, with {} files.", status.files)];
         parts.push(server_table(&servers));
-        parts.extend(on_disks.layout.map(|layout| layout.describe()));
+        parts.extend(protection);
         parts.push(backups);
         parts.push(
             "Add your other backup schedules and settings again, and take the kit off this machine."

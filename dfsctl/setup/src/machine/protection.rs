@@ -1,0 +1,128 @@
+//! What the loss of one disk would cost a cluster of one machine now. A [`DiskLayout`] is only a plan, so its promise is printed
+//! when the cluster's status bears it out, and until then what is lacking.
+
+use std::time::{Duration, Instant};
+
+use cluster_health::text;
+use dfs_client::{Client, Policy, v1};
+use dfs_transfer::backup::BackupFolder;
+
+use super::disk_layout::{BACKUP_PERIOD_MS, DiskLayout, MEMBERS, backup_dir};
+use crate::format;
+use crate::node::liveness::{is_unheard, unconfirmed};
+
+/// A start does not wait longer for the status.
+const CALL_LIMIT: Duration = Duration::from_secs(3);
+/// Chunk servers that have just started report within this time.
+const SETTLE_LIMIT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(250);
+
+pub(crate) const UNKNOWN: &str =
+    "It is not known yet what the loss of a disk would cost: `dfsctl cluster status` says what may fail.";
+
+/// For the result of a command that has started chunk servers.
+pub(crate) async fn describe_settled(layout: Option<&DiskLayout>, client: &Client) -> Option<String> {
+    let (layout, began) = (layout?, Instant::now());
+    while began.elapsed() < SETTLE_LIMIT {
+        if let Some(text) = describe(layout, client).await {
+            return Some(text);
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Some(UNKNOWN.to_owned())
+}
+
+/// None if the cluster cannot tell now.
+pub(crate) async fn describe(layout: &DiskLayout, client: &Client) -> Option<String> {
+    if layout.members.len() == 1 && layout.backup.is_none() {
+        return Some(promise(layout));
+    }
+    let ask = async { tokio::try_join!(client.status(), client.buckets()) };
+    let (status, buckets) = tokio::time::timeout(CALL_LIMIT, ask).await.ok()?.ok()?;
+    let mut gaps = Vec::from_iter(metadata_gap(layout, &status));
+    gaps.extend(chunk_gaps(&status, &buckets, layout.shares_device()));
+    if gaps.is_empty() {
+        return is_counted(&status).then(|| promise(layout));
+    }
+    Some(format::printable(&format!(
+        "The loss of one disk can lose files or stop the server: {}. See `dfsctl cluster check`.",
+        gaps.join("; ")
+    )))
+}
+
+/// Whether the leader's figures rest on what the chunk servers have told it.
+fn is_counted(status: &v1::ClusterStatusResponse) -> bool {
+    (status.fault_tolerance.is_some() || status.chunks <= status.trash_chunks)
+        && unconfirmed(status).is_empty()
+        && status.nodes.iter().all(|node| !is_unheard(node) && node.free.is_some())
+}
+
+fn metadata_gap(layout: &DiskLayout, status: &v1::ClusterStatusResponse) -> Option<String> {
+    if status.rollback.is_some() {
+        return Some("the metadata may have gone back in time".to_owned());
+    }
+    let Some(disk) = &layout.backup else {
+        let voters = || status.members.iter().filter(|member| member.voter);
+        let is_replicated = voters().count() >= MEMBERS && voters().all(v1::Member::counts_for_quorum);
+        return (!is_replicated).then(|| "the metadata is not on three disks".to_owned());
+    };
+    let (dir, cluster) = (backup_dir(disk), format::id(&status.cluster_id));
+    let is_there = BackupFolder::whole(&dir)
+        .is_ok_and(|(_, backup)| backup.cluster_id == cluster && backup.position <= status.position);
+    let mut records = status.backups.iter().flat_map(|backups| &backups.records);
+    let has_failed = records.any(|record| record.last_run_failed && dir.as_os_str() == &*record.job().target);
+    match (is_there, has_failed) {
+        (true, false) => None,
+        (true, true) => Some(format!("the last backup of the metadata to {} has failed", dir.display())),
+        (false, _) => Some(format!("{} has no backup of the metadata", disk.display())),
+    }
+}
+
+/// `by_folder`: each chunk server counts as a disk, whatever its device.
+fn chunk_gaps(status: &v1::ClusterStatusResponse, buckets: &[v1::Bucket], by_folder: bool) -> Vec<String> {
+    let mut gaps = Vec::new();
+    let silent = status.nodes.iter().filter(|node| !node.is_alive || !node.waits_for.is_empty());
+    let silent: Vec<&str> = silent.map(|node| node.node_id.as_str()).collect();
+    if !silent.is_empty() {
+        gaps.push(format!("these chunk servers do not serve: {}", text::names(&silent)));
+    }
+    let spare = |chunks: &v1::FaultTolerance| chunks.nodes.filter(|_| by_folder).unwrap_or(chunks.disks);
+    if status.copies_rising_to > 0 || status.fault_tolerance.as_ref().is_some_and(|all| spare(all) == 0) {
+        gaps.push("not all files have their copies on other disks".to_owned());
+    }
+    // An empty one counts too, for the files that it will get.
+    let has_one_copy = |bucket: &&v1::Bucket| {
+        bucket.policy.and_then(|policy| policy.erasure()).is_none()
+            && Policy::resolved(bucket.policy).target < 2
+    };
+    let single: Vec<&str> = buckets.iter().filter(has_one_copy).map(|bucket| bucket.name.as_str()).collect();
+    if !single.is_empty() {
+        gaps.push(format!("these buckets keep only one copy: {}", text::names(&single)));
+    }
+    gaps
+}
+
+fn promise(layout: &DiskLayout) -> String {
+    let disks: Vec<String> = layout.members.iter().map(|disk| disk.display().to_string()).collect();
+    let (disks, minutes) = (disks.join(", "), BACKUP_PERIOD_MS / 60_000);
+    let text = match &layout.backup {
+        Some(other) => format!(
+            "The metadata is on {disks}, and is backed up to {} every {minutes} minutes.\nIf {disks} dies, the service stops \
+             until you restore that backup, and what was written after it is lost.\nWhile either disk is dead, buckets with two copies take no puts.",
+            backup_dir(other).display()
+        ),
+        None if layout.members.len() == 1 => {
+            format!(
+                "The metadata and all files are on one device, that of {disks}. If it dies, they are lost."
+            )
+        }
+        None if layout.shares_device() => {
+            format!("The metadata is on each of {disks}. Any one folder may be lost.")
+        }
+        None => format!("The metadata is on each of {disks}. Any one disk may die."),
+    };
+    match layout.shares_device() {
+        true => text + "\nBut these folders share a device, and die together with it.",
+        false => text,
+    }
+}
