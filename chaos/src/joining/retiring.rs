@@ -50,7 +50,7 @@ pub(super) fn boot(site: &Site, name: &'static str) -> Result<Machine> {
     Ok(machine)
 }
 
-fn verdict(cases: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+pub(super) fn verdict(cases: impl IntoIterator<Item = Result<()>>) -> Result<()> {
     let failures: Vec<String> =
         cases.into_iter().filter_map(Result::err).map(|error| format!("{error:#}")).collect();
     ensure!(failures.is_empty(), "{}", failures.join("\n\n"));

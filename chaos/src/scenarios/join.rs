@@ -27,6 +27,14 @@ pub const ONE_MACHINE_GROWS: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const GROWN_SERVE: Scenario = Scenario {
+    name: "grown-serve",
+    about: "Machines that join `serve` get its console and its port for share links, and a finding's command gives them a backup. \
+            The first machine keeps its member when its disks are removed, and an adopted disk outlasts its old machine.",
+    run: |_| joining::one_machine::grown_serve::run(),
+    ..Scenario::DEFAULT
+};
+
 pub const INIT_TWO_DISKS: Scenario = Scenario {
     name: "init-two-disks",
     about: "One machine formats no disk that is not mounted, and restarts at once. It comes back after the loss of its system, and \

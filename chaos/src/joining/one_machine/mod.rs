@@ -2,6 +2,7 @@
 
 pub mod disks;
 pub mod growing;
+pub mod grown_serve;
 
 use anyhow::{Result, ensure};
 

@@ -2,11 +2,14 @@
 
 use std::path::{Path, PathBuf};
 
+use cluster_health::machines::{Machine, machine_of};
+use dfs_client::v1::{self, ServerRole};
 use dfs_types::{ClusterId, NodeId};
 use serde::Deserialize;
 use tokio::process::Command;
 
 use super::plan::MachinePlan;
+use super::removal_plan::server_of;
 use super::system;
 use crate::{CliError, Exit, Output};
 
@@ -65,6 +68,34 @@ pub(super) fn way_to_keep(dir: &Path) -> Option<&'static str> {
 
 fn adopted(plan: &MachinePlan) -> impl Iterator<Item = (&NodeId, &PathBuf)> {
     plan.servers.iter().filter_map(|server| server.adopts.as_ref().zip(server.data_dir.as_ref()))
+}
+
+/// The chunk servers that have the name of `machine`, and that another machine has adopted.
+pub(super) fn taken_from(
+    machine: &Machine,
+    enrollment: &v1::EnrollmentStatus,
+    certificates: &[v1::CertificateInfo],
+) -> Vec<String> {
+    let joined_with = |name: &str| {
+        let key = &enrollment.servers.iter().find(|server| server.name == name)?.public_key;
+        let has_key = |token: &&v1::JoinTokenRow| {
+            token.claim.iter().flat_map(|claim| &claim.servers).any(|server| server.public_key == *key)
+        };
+        Some(&enrollment.tokens.iter().find(has_key)?.offer.as_ref()?.machine)
+    };
+    // A recovery ends all tokens. What still shows an adoption is a disk with a second key that runs without its machine.
+    let is_dead = machine.servers.iter().all(|server| server.role == ServerRole::Chunk || !server.is_up)
+        && enrollment.servers.iter().any(|server| {
+            server.role() != ServerRole::Chunk && machine_of(&server.name) == Some(machine.name.as_str())
+        });
+    let has_new_key =
+        |name: &str| certificates.iter().any(|info| server_of(info) == name && info.revoked_unix_ms > 0);
+    let nodes = machine.with_role(ServerRole::Chunk).filter(|node| machine_of(&node.name).is_some());
+    let taken = nodes.filter(|node| match joined_with(&node.name) {
+        Some(owner) => *owner != machine.name,
+        None => is_dead && node.is_up && has_new_key(&node.name),
+    });
+    taken.map(|node| node.name.clone()).collect()
 }
 
 /// Before the operator approves.

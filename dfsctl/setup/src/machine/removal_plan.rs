@@ -7,7 +7,7 @@ use cluster_health::machines::{Machine, Server, machine_of, machines};
 use cluster_health::maintenance::recorded_for;
 use dfs_client::v1::{self, NodeState, ServerRole};
 
-use super::select;
+use super::{adoption, select};
 use crate::{CliError, Exit};
 
 /// Longer than a reboot with a check of the file systems.
@@ -36,6 +36,8 @@ pub struct RemovalPlan {
     pub servers: Vec<Server>,
     /// Those that go as a whole.
     pub machines: Vec<Machine>,
+    /// Chunk servers that stay, because they only have the name of one of those machines.
+    pub adopted: Vec<String>,
     /// Names that only certificates still have.
     former_servers: Vec<String>,
     former_machines: Vec<String>,
@@ -72,6 +74,7 @@ impl RemovalPlan {
         names: &[String],
         status: &v1::ClusterStatusResponse,
         certificates: &[v1::CertificateInfo],
+        enrollment: &v1::EnrollmentStatus,
     ) -> Result<(Self, Vec<String>), CliError> {
         let (all, mut plan, mut unknown) = (machines(status), Self::default(), Vec::new());
         let certified = || certificates.iter().map(server_of).filter(|server| !server.is_empty());
@@ -82,9 +85,12 @@ impl RemovalPlan {
             } else if certified().any(|server| server == name) {
                 plan.former_servers.push(name);
             } else if let Some(machine) = all.iter().find(|machine| machine.name == name) {
-                must_have_one_host(machine)?;
+                let mut machine = machine.clone();
+                plan.adopted.extend(adoption::taken_from(&machine, enrollment, certificates));
+                machine.servers.retain(|server| !plan.adopted.contains(&server.name));
+                must_have_one_host(&machine)?;
                 plan.add(&machine.servers);
-                plan.machines.push(machine.clone());
+                plan.machines.push(machine);
             } else if certified().any(|server| machine_of(server) == Some(name.as_str())) {
                 plan.former_machines.push(name);
             } else if select::at_host(&all, &name).is_empty() {
@@ -93,6 +99,7 @@ impl RemovalPlan {
                 return Err(select::is_host_of(&all, &name));
             }
         }
+        plan.adopted.retain(|name| plan.servers.iter().all(|server| server.name != *name));
         Ok((plan, unknown))
     }
 
@@ -174,6 +181,9 @@ impl RemovalPlan {
 
     pub fn covers(&self, info: &v1::CertificateInfo) -> bool {
         let name = server_of(info);
+        if self.adopted.iter().any(|adopted| adopted == name) {
+            return false;
+        }
         self.servers.iter().any(|server| is_of(info, server))
             || self.machines.iter().any(|machine| machine_of(name) == Some(machine.name.as_str()))
             || self.former_servers.iter().any(|former| former == name)
@@ -313,7 +323,8 @@ mod tests {
     fn a_second_run_finds_the_certificates_that_are_left() {
         let certificates = [certificate("metadata-server/b-meta"), certificate("issuing CA")];
         let names = ["b", "", "x"].map(str::to_owned);
-        let (plan, unknown) = RemovalPlan::named(&names, &status(&[]), &certificates).unwrap();
+        let (plan, unknown) =
+            RemovalPlan::named(&names, &status(&[]), &certificates, &Default::default()).unwrap();
         assert!(plan.covers(&certificates[0]) && !plan.covers(&certificates[1]));
         assert_eq!(unknown, ["", "x"]);
     }
@@ -333,7 +344,8 @@ mod tests {
         let mut status = status(&nodes.map(|(name, _)| (name, NodeState::Up)));
         status.nodes.iter_mut().zip(nodes).for_each(|(node, (_, address))| node.address = address.into());
         let removed = |name: &str| {
-            let (plan, _) = RemovalPlan::named(&[name.to_owned()], &status, &certificates).ok()?;
+            let (plan, _) =
+                RemovalPlan::named(&[name.to_owned()], &status, &certificates, &Default::default()).ok()?;
             Some(plan.servers.into_iter().map(|server| server.name).collect::<Vec<_>>().join(" "))
         };
         // The replacement of b is at the host b, and the machines n1 and n2 are called like their nodes.

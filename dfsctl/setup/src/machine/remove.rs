@@ -9,6 +9,7 @@ use dfs_client::v1::{self, ServerRole};
 use dfsctl_kit::countdown::Countdown;
 use serde::Serialize;
 
+use super::left_keys::LeftKeys;
 use super::removal_checks::{must_keep_chunks, must_keep_quorum};
 use super::removal_plan::{RemovalPlan, is_of, server_of, shared_gateways, why_expected_back};
 use super::{removal_risks, select};
@@ -50,7 +51,11 @@ pub struct Removal {
     members: Vec<String>,
     /// The servers whose certificates were revoked.
     revoked: Vec<String>,
+    /// The ids of the API keys that were revoked.
+    revoked_api_keys: Vec<String>,
     dry_run: bool,
+    #[serde(skip)]
+    keys: LeftKeys,
     #[serde(skip)]
     certificates: Vec<v1::ServerCertificate>,
     /// The backup schedules of the machines that go.
@@ -74,6 +79,7 @@ impl Removal {
         if !self.revoked.is_empty() {
             steps.push(format!("revoke the certificates of {}", self.revoked.join(", ")));
         }
+        steps.extend(self.keys.step());
         steps.extend(self.schedules.iter().map(|job| ending::step(&job.name, &job.target)));
         steps
     }
@@ -89,6 +95,7 @@ impl Removal {
             (removed, "chunk servers", &self.nodes),
             (removed, "metadata servers", &self.members),
             (revoked, "certificates", &self.revoked),
+            (revoked, "API keys", &self.revoked_api_keys),
             (ended, "backup schedules", &schedules),
         ];
         let lines = parts.iter().filter(|(.., names)| !names.is_empty());
@@ -103,7 +110,7 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
     let (status, certificates) = (client.status().await?, client.certificates().await?.certificates);
     let (plan, unknown) = match args.absent {
         true => (RemovalPlan::absent(&status), Vec::new()),
-        false => RemovalPlan::named(&args.names, &status, &certificates)?,
+        false => RemovalPlan::named(&args.names, &status, &certificates, &client.enrollment().await?)?,
     };
     if let Some(typed) = unknown.first() {
         return Err(select::not_found(typed));
@@ -111,10 +118,11 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
     let named: Vec<String> = args.names.iter().map(|typed| select::normalized(typed)).collect();
     for machine in machines(&status).iter().filter(|machine| named.contains(&machine.name)) {
         for Server { name, .. } in machine.servers.iter().filter(|server| !plan.servers.contains(server)) {
-            context.output.warning(format!(
-                "{name} stays unless you name it, because {} is also a server",
-                machine.name
-            ));
+            let why = match plan.adopted.contains(name) {
+                true => "another machine has adopted its disk".to_owned(),
+                false => format!("{} is also a server", machine.name),
+            };
+            context.output.warning(format!("{name} stays unless you name it, because {why}"));
         }
     }
     if args.absent {
@@ -145,7 +153,8 @@ pub(super) async fn run(args: RemoveArgs, context: &Context) -> Result<(), CliEr
                     Supervisor::Serve if gone.iter().all(|server| server.role != ServerRole::Chunk) => String::new(),
                     Supervisor::Serve => format!(
                         "\n\nWhen the log of `dfsctl serve` says to leave it out, restart without the folder of {names}, and then wipe \
-                         that. Until then it may have a metadata server, and get new master keys."
+                         that. Until then it may have a metadata server, and get new master keys. A metadata server moves to another \
+                         disk of that machine first, and stays where it is if there is none."
                     ),
                     _ => format!("\n\nOn {host}, where they still run, as root:\n\n  dfsctl leave {names}"),
                 };
@@ -200,8 +209,12 @@ pub async fn assess(plan: &RemovalPlan, client: &Client, output: Output) -> Resu
     revoked.sort();
     revoked.dedup();
     let mut whole = machines(&status);
-    whole.retain(|machine| machine.servers.iter().all(|server| plan.servers.contains(server)));
+    let is_out = |server: &Server| plan.servers.contains(server) || plan.adopted.contains(&server.name);
+    whole.retain(|machine| machine.servers.iter().all(is_out));
+    let keys = LeftKeys::find(plan, &revoked, &status, client).await?;
     Ok(Removal {
+        revoked_api_keys: keys.ids(),
+        keys,
         nodes: names(ServerRole::Chunk),
         members: names(ServerRole::Metadata),
         revoked,
@@ -223,10 +236,12 @@ pub(super) async fn carry_out(
         removal.nodes.iter().chain(&removal.members).chain(&removal.revoked).map(String::as_str).collect();
     let again = format!("`dfsctl machine remove {}` goes on", Vec::from_iter(all).join(" "));
     context.set_interrupt_message(format!("interrupted; the drains continue, and {again}"));
-    execute(plan, removal, client, context.output).await.map_err(|error| {
-        let hint = error.hint.iter().map(|hint| format!("{hint}\n")).collect::<String>();
-        error.with_hint(format!("{hint}the removal is not complete: {again}"))
-    })
+    execute(plan, removal, client, context.output).await.inspect(|done| done.keys.warn(context)).map_err(
+        |error| {
+            let hint = error.hint.iter().map(|hint| format!("{hint}\n")).collect::<String>();
+            error.with_hint(format!("{hint}the removal is not complete: {again}"))
+        },
+    )
 }
 
 /// Takes the steps that [`assess`] has found.
@@ -243,6 +258,7 @@ pub async fn execute(
     for job in &removal.schedules {
         ending::record_end(client, job).await?;
     }
+    removal.keys.revoke(client).await?;
     for certificate in &removal.certificates {
         client.revoke_certificate(certificate).await?;
     }
