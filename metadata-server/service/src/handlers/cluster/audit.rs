@@ -21,6 +21,7 @@ use transport::ChannelPool;
 
 use super::gateways::REPORT_GATEWAYS;
 use super::history::{COPY_HISTORY, REPORT_TRAFFIC};
+use super::master_key::REREAD_KEYS;
 use super::member_questions;
 use super::workers::REPORT_WORKERS;
 use crate::audit::refusals::address_bytes;
@@ -42,7 +43,8 @@ const NOTE_END: &str = "member.NoteAuditEnd";
 
 /// Whether this is a question of one member to another, which need not lead.
 pub(crate) fn is_for_members(method: &str) -> bool {
-    [READ, VERIFY, NOTE_END, REPORT_WORKERS, REPORT_GATEWAYS, REPORT_TRAFFIC, COPY_HISTORY].contains(&method)
+    [READ, VERIFY, NOTE_END, REPORT_WORKERS, REPORT_GATEWAYS, REPORT_TRAFFIC, COPY_HISTORY, REREAD_KEYS]
+        .contains(&method)
 }
 
 /// What the next tick shall note. Only the leader collects it.
@@ -224,6 +226,7 @@ impl Operations {
                 Ok(blocking(verify).await?.encode_to_vec().into())
             }
             REPORT_GATEWAYS => Ok(self.gateway_report()?.encode_to_vec().into()),
+            REREAD_KEYS => Ok(self.keys_of_source().await?.encode_to_vec().into()),
             REPORT_TRAFFIC => Ok(self.traffic_report().encode_to_vec().into()),
             COPY_HISTORY => Ok(self.history_copy().encode_to_vec().into()),
             REPORT_WORKERS => Ok(self.parts.workers.report().encode_to_vec().into()),

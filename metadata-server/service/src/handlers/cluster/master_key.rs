@@ -1,17 +1,26 @@
 //! The master key: which generation wraps, and the beginning of a rotation to a newer one.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use chunk_format::keys;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{DfsError, ErrorCode};
+use futures::future::try_join_all;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
+use tokio::time::timeout_at;
 
 use super::needed_keys::KeyRequirement;
 use crate::pipeline::Operations;
 use crate::pipeline::session::{Session, cluster_row};
 use crate::raft::Unreadable;
+
+/// What the leader asks of each member before a rotation.
+pub(super) const REREAD_KEYS: &str = "member.RereadKeys";
+/// So that the caller gets the refusal, and not the end of its deadline.
+const RESPONSE_MARGIN: Duration = Duration::from_secs(1);
 
 impl Operations {
     /// Takes over from the state which master key wraps. False if there is no cluster yet.
@@ -60,6 +69,18 @@ impl Operations {
         };
         // As long as the state cannot be read, no key is forgotten.
         self.parts.keyring.reread(|generation| has_wrapped(generation).unwrap_or(true));
+    }
+
+    /// The keys after the file was read again, or the command has run again: those with which this server would start now.
+    pub(super) async fn keys_of_source(&self) -> Result<v1::ServerKeys, DfsError> {
+        // A failure becomes the report's `trouble`.
+        if let Err(error) = self.parts.keyring.refresh().await {
+            tracing::error!(%error, "the server keeps its master keys, but could not start again");
+        }
+        let operations = self.clone();
+        let read = tokio::task::spawn_blocking(move || operations.reread_master_keys()).await;
+        read.map_err(|error| DfsError::new(ErrorCode::Internal, error.to_string()))?;
+        Ok(self.parts.keyring.report())
     }
 
     /// Whether this server may lack a master key only because its state is from before a rotation. Then no other member has
@@ -120,6 +141,9 @@ fn lacks(member: &v1::Member, generation: u32, key_id: &[u8]) -> Option<String> 
     let Some(keys) = &member.keys else {
         return Some(format!("member {name} does not answer: start it, or remove it from the cluster"));
     };
+    if !keys.trouble.is_empty() {
+        return Some(format!("member {name} could not start again, so mend this first: {}", keys.trouble));
+    }
     match keys.masters.iter().find(|master| master.generation == generation) {
         Some(master) if master.key_id == key_id => None,
         Some(_) => Some(format!(
@@ -168,7 +192,7 @@ impl Session {
         })
     }
 
-    /// Begins a rotation, if every member has just said that it has the new key, and the old one under its generation.
+    /// Begins a rotation, if the source of every member has just given the new key, and the old one under its generation.
     /// Each of them may have to unwrap with the old one what it wraps with the new one.
     pub(crate) async fn rotate_master_key(
         &self,
@@ -176,6 +200,8 @@ impl Session {
     ) -> Result<v1::MasterKeyInfo, DfsError> {
         let (generation, key_id) = (request.generation, &request.key_id);
         let members = self.members_who_must_answer().await;
+        let members =
+            try_join_all(members.into_iter().map(|member| self.with_keys_of_source(member))).await?;
         let (old_generation, old_id) = wraps_shared_realm(&self.view().await?)?;
         for (generation, key_id) in [(generation, key_id), (old_generation, &old_id)] {
             if let Some(why) = members.iter().find_map(|member| lacks(member, generation, key_id)) {
@@ -186,6 +212,27 @@ impl Session {
         self.propose(&request.mutation, kind).await?;
         tracing::info!(generation, "an operator began a rotation of the master key");
         self.get_master_key(v1::GetMasterKeyRequest {}).await
+    }
+
+    async fn with_keys_of_source(&self, member: v1::Member) -> Result<v1::Member, DfsError> {
+        if member.keys.is_none() {
+            return Ok(member);
+        }
+        let asked = self.operations.ask_member(&member.name, REREAD_KEYS, (), self.deadline);
+        match timeout_at(self.deadline - RESPONSE_MARGIN, asked).await {
+            Ok(Ok(keys)) => Ok(v1::Member { keys: Some(keys), ..member }),
+            // An older release only tells what it has read last.
+            Ok(Err(error)) if error.code == ErrorCode::Unimplemented => Ok(member),
+            Ok(Err(error)) => Err(error),
+            Err(_) => Err(DfsError::new(
+                ErrorCode::FailedPrecondition,
+                format!(
+                    "member {} has not read its master keys in time: check the key's keeper, or raise timeout_seconds in \
+                     dfsctl.toml if it is only slow",
+                    member.name
+                ),
+            )),
+        }
     }
 }
 
