@@ -109,6 +109,14 @@ impl Authority {
         self_signed(self.cluster, self.issuer.key(), clock)
     }
 
+    /// The same, valid from 1970 until `end_unix_ms`: for a machine whose clock may be wrong.
+    pub fn cert_pem_until(&self, end_unix_ms: u64) -> Result<String, TransportError> {
+        let mut params = authority_params(self.cluster)?;
+        set_validity(&mut params, end_unix_ms, 0);
+        params.not_before = UNIX_EPOCH.into();
+        Ok(params.self_signed(self.issuer.key()).map_err(|e| credentials("CA certificate", e))?.pem())
+    }
+
     pub(crate) fn certify(
         &self,
         params: &CertificateParams,
@@ -238,7 +246,8 @@ fn uri(text: &str) -> Result<SanType, TransportError> {
 /// From a day ago, so that a machine whose clock is a little behind accepts it, for `days`.
 pub(crate) fn set_validity(params: &mut CertificateParams, now_ms: u64, days: u32) {
     let now = UNIX_EPOCH + Duration::from_millis(now_ms);
-    (params.not_before, params.not_after) = ((now - DAY).into(), (now + DAY * days).into());
+    // Verifiers refuse a date before 1970, which a machine without a clock would give.
+    (params.not_before, params.not_after) = ((now - DAY).max(UNIX_EPOCH).into(), (now + DAY * days).into());
     // rcgen would derive it from the key, which a renewal keeps. RFC 5280 wants it unique.
     params.serial_number = Some(OsEntropy.array::<16>().to_vec().into());
 }

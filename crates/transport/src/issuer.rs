@@ -27,7 +27,7 @@ pub struct IssuingCa {
 }
 
 impl IssuingCa {
-    /// A new one that ends with the root, and its private key.
+    /// A new one that is valid whenever the root is, and its private key.
     pub fn create(root: &Authority, clock: &dyn Clock) -> Result<(Self, Secret<32>), TransportError> {
         let drawn = PrivateKey::generate(&ECDH_P256).and_then(|key| key.as_be_bytes());
         let drawn: EcPrivateKeyBin<'_> = drawn.map_err(|e| credentials("issuing key", e))?;
@@ -35,8 +35,10 @@ impl IssuingCa {
         let key = key_of(&secret)?.public();
         let mut params = issuer_params(&key);
         set_validity(&mut params, clock.unix_millis(), 0);
-        let root_end = ChainSummary::read(root.cert_pem())?.expires_unix_ms;
-        params.not_after = (UNIX_EPOCH + Duration::from_millis(root_end)).into();
+        let ChainSummary { begins_unix_ms, expires_unix_ms, .. } = ChainSummary::read(root.cert_pem())?;
+        params.not_before =
+            params.not_before.min((UNIX_EPOCH + Duration::from_millis(begins_unix_ms)).into());
+        params.not_after = (UNIX_EPOCH + Duration::from_millis(expires_unix_ms)).into();
         Ok((Self::load(&root.certify(&params, &key)?, &secret)?, secret))
     }
 

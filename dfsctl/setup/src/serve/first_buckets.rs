@@ -6,7 +6,7 @@ use dfs_types::BucketName;
 use super::variables::{self, BUCKETS};
 use crate::{CliError, Output};
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct FirstBuckets(Vec<BucketName>);
 
 impl FirstBuckets {

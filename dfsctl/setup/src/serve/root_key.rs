@@ -92,6 +92,7 @@ pub(super) async fn apply(
     cluster_ca: &Path,
     output: Output,
 ) -> Result<Option<String>, CliError> {
+    let shown = server_kit::pinned_dir::named(s3_env);
     let save = |pair: &RootKey| {
         let environment = Environment {
             access_key: &pair.access_key,
@@ -131,7 +132,7 @@ pub(super) async fn apply(
                     "the administrator's key pair {} is still valid, but {} does not have it: set {user} and \
                      {password} to that pair, or to a new one that replaces it",
                     key.access_key,
-                    s3_env.display()
+                    shown.display()
                 )),
             }
             Ok(Some(key.access_key))
@@ -141,10 +142,12 @@ pub(super) async fn apply(
             output.note(format!(
                 "the administrator has a password and no root key, so {} has no valid pair: `dfsctl s3key create` \
                  makes keys for S3",
-                s3_env.display()
+                shown.display()
             ));
             Ok(None)
         }
+        // No key can be made now, and `s3_env` may have the pair of the newer metadata.
+        (None, None) if client.status().await?.rollback.is_some() => Ok(None),
         (None, None) => {
             // Saved first, so that no crash leaves a key whose secret is lost.
             let pair = RootKey::generate();
@@ -152,7 +155,7 @@ pub(super) async fn apply(
             pair.install(client).await?;
             output.note(format!(
                 "{user} and {password} are not set, so a key pair for S3 and the console was generated: it is in {}",
-                s3_env.display()
+                shown.display()
             ));
             Ok(Some(pair.access_key))
         }

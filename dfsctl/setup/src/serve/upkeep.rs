@@ -1,5 +1,8 @@
 //! What `serve` does while it runs, in place of an operator and of systemd's timers. No failure here ends the servers.
 
+pub(super) mod clock;
+mod removed_members;
+
 use std::time::Duration;
 
 use dfs_client::Client;
@@ -11,6 +14,7 @@ use tokio::time::{Instant, timeout};
 use super::instance::{Instance, kit_dirs};
 use super::kit::{Kit, key_command};
 use crate::CliError;
+use clock::JumpWatch;
 
 const DISK_POLL: Duration = Duration::from_secs(2);
 /// While nothing is left to do.
@@ -25,7 +29,7 @@ impl Instance {
     pub async fn keep_up(&mut self, mut hangup: Signal) -> Result<(), CliError> {
         let (mut cluster_due, mut renewal_due) = (Instant::now(), Instant::now());
         let (mut client, mut failures) = (None, 0);
-        let mut has_kit_spread = false;
+        let (mut has_kit_spread, mut watch) = (false, JumpWatch::begin());
         loop {
             if timeout(DISK_POLL, hangup.recv()).await.is_ok() {
                 self.reload(&self.manifest.gateway_name());
@@ -36,7 +40,11 @@ impl Instance {
                 }
             }
             reap_orphans();
-            let now = Instant::now();
+            let (now, has_jumped) =
+                (Instant::now(), std::mem::replace(&mut watch, JumpWatch::begin()).has_jumped());
+            if self.follow_clock() || has_jumped {
+                (client, failures, cluster_due, renewal_due) = (None, 0, now + DISK_POLL, now);
+            }
             let (have_disks_changed, has_kit_changed) = (self.follow_disks().await, self.follow_kit());
             if have_disks_changed || has_kit_changed {
                 (self.knows_removals, has_kit_spread) = (false, false);
@@ -53,9 +61,12 @@ impl Instance {
             if now < cluster_due {
                 continue;
             }
-            let outcome = self.follow_cluster(&mut client, &mut renewal_due).await;
+            // Its calls would wait for servers whose certificates the jump has made invalid.
+            let outcome = tokio::select! {
+                outcome = self.follow_cluster(&mut client, &mut renewal_due) => outcome,
+                () = watch.jump() => continue,
+            };
             failures = if outcome.is_ok() { 0 } else { failures + 1 };
-            self.back_up_if_due(client.as_ref()).await;
             if (failures == 0 || failures >= QUIET_FAILURES) && self.report("cluster", outcome) != Some(false)
             {
                 cluster_due = now + CLUSTER_POLL;
@@ -68,6 +79,10 @@ impl Instance {
                 has_kit_spread = self.knows_removals;
                 let applied = self.apply(&ServerRole::ALL);
                 self.report("save", applied);
+            }
+            // A backup must not reach a disk before the master key that opens it.
+            if has_kit_spread {
+                self.back_up_if_due(client.as_ref()).await;
             }
         }
     }
@@ -92,10 +107,15 @@ impl Instance {
             None => self.admin_client().await?,
         };
         let (nodes, members) = (self.follow_nodes(&client).await?, self.follow_members(&client).await);
+        self.follow_protection(&client).await;
         if Instant::now() >= *renewal_due {
-            self.renew(&client).await?;
-            *renewal_due = Instant::now() + RENEWAL_POLL;
+            let has_renewed = self.renew(&client).await?;
+            *renewal_due = Instant::now() + if has_renewed { DISK_POLL } else { RENEWAL_POLL };
         }
+        let (kit_key, erased) =
+            (self.follow_kit_key(&client).await, self.erase_removed_members(&client).await);
+        self.report("kit key", kit_key);
+        self.report("erase", erased);
         *kept = Some(client);
         Ok(members? && nodes)
     }
@@ -109,7 +129,7 @@ impl Instance {
     /// Returns whether an operator has changed it.
     fn follow_kit(&mut self) -> bool {
         let read = Kit::read(&kit_dirs(&self.manifest, self.disks.iter()), &self.manifest.cluster_id);
-        self.report("kit", read).is_some_and(|kit| !std::mem::replace(&mut self.kit, kit).equals(&self.kit))
+        self.report("kit", read).is_some_and(|kit| self.kit.follow(kit))
     }
 
     pub fn leave_note(&mut self) {
@@ -199,6 +219,7 @@ mod tests {
         instance.save().unwrap();
         assert_eq!((read(4, KEYS), on_second()), (read(1, KEYS), before));
 
+        instance.follow_kit();
         add_key(2, 3);
         assert!(!instance.follow_kit(), "a stale kit must not replace the one in use");
     }
