@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
+use std::time::{Duration, Instant};
 
 use chunk_format::keys::{Master, Masters, master_line, random_secret};
 use dfs_types::OsEntropy;
@@ -13,6 +14,7 @@ use crate::{CliError, Exit, private_file, text_file};
 /// The ending of the file while it is written. The folder is the operator's, who may keep a key in `FILE.new`. The name is
 /// always the same, so that the next change removes the keys that a crash has left there.
 const UNFINISHED: &str = ".dfsctl-unfinished";
+const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
 fn parse(file: &Path, text: &str) -> Result<Masters, CliError> {
     Masters::parse(text).map_err(|error| CliError::failed(format!("{}: {error}", file.display())))
@@ -30,10 +32,22 @@ pub(super) fn read(file: &Path) -> Result<Masters, CliError> {
     parse(file, &text_file::read(file)?)
 }
 
-/// Draws a new generation and adds it to the file.
-pub(super) fn add(file: &Path) -> Result<Master, CliError> {
+/// Keeps other commands and `dfsctl serve` from changing the file meanwhile, where folders can be locked.
+fn lock(file: &Path) -> Option<fs::File> {
+    let folder = fs::File::open(fs::canonicalize(file).ok()?.parent()?).ok()?;
+    // Not for long: the folder may be a data directory, which its server has locked.
+    let end = Instant::now() + LOCK_PATIENCE;
+    while matches!(folder.try_lock(), Err(fs::TryLockError::WouldBlock)) && Instant::now() < end {
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    Some(folder)
+}
+
+/// Draws a new generation and adds it to the file. Its number is also above `taken`, the highest in other files.
+pub(super) fn add(file: &Path, taken: u32) -> Result<Master, CliError> {
+    let _lock = lock(file);
     let old = text_file::read(file)?;
-    let newest = parse(file, &old)?.newest().generation;
+    let newest = parse(file, &old)?.newest().generation.max(taken);
     let generation = newest.checked_add(1).ok_or_else(|| {
         CliError::failed(format!("{} already has the highest generation that is possible", file.display()))
     })?;
@@ -46,6 +60,7 @@ pub(super) fn add(file: &Path) -> Result<Master, CliError> {
 
 /// Removes all generations before this one, which must be in the file with this id. Returns those removed.
 pub(super) fn prune(file: &Path, generation: u32, key_id: &[u8]) -> Result<Vec<u32>, CliError> {
+    let _lock = lock(file);
     let old = text_file::read(file)?;
     let masters = parse(file, &old)?;
     if masters.get(generation).map_or(true, |master| master.id() != key_id) {
@@ -80,8 +95,8 @@ mod tests {
         let file = dir.path().join("master.key");
         fs::write(&file, format!("# of prod\n1:{}", "11".repeat(32))).unwrap();
         fs::set_permissions(&file, fs::Permissions::from_mode(0o640)).unwrap();
-        let second = add(&file).unwrap();
-        let third = add(&file).unwrap();
+        let second = add(&file, 0).unwrap();
+        let third = add(&file, 0).unwrap();
         assert_eq!((second.generation, third.generation), (2, 3));
         assert!(prune(&file, 4, &third.id()).is_err());
         assert!(prune(&file, 2, &third.id()).is_err(), "another key under this number");
@@ -105,7 +120,7 @@ mod tests {
         for other in &others {
             fs::write(other, "another key").unwrap();
         }
-        let second = add(&link).unwrap();
+        let second = add(&link, 0).unwrap();
         assert_eq!(read(&file).unwrap().newest().generation, 2);
         assert_eq!(prune(&link, 2, &second.id()).unwrap(), [1]);
         assert!(fs::read_to_string(&file).unwrap().starts_with("2:") && link.is_symlink());

@@ -3,13 +3,13 @@
 mod file;
 mod rotate;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use dfs_client::v1;
 use dfs_types::ids::hex;
 use dfsctl_kit::countdown::Countdown;
-use dfsctl_setup::serve::{backups_must_not_need, is_served_key_file};
+use dfsctl_setup::serve::{ServedDisks, backups_must_not_need, folders_of_older_keys, is_served_key_file};
 use serde_json::{Value, json};
 
 use crate::{CliError, Context, Exit, format, table};
@@ -57,15 +57,17 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
     match args.command {
         KeyCommand::Status => {
             let info = context.client().await?.master_key().await?;
-            context.output.result(&info_json(&info), || status(&info))
+            report(&info, context, status)
         }
         KeyCommand::Rotate(args) => rotate::run(args, context).await,
         KeyCommand::Add { file } => {
             let file = given_or_dev(file, context)?;
-            let added = file::add(&file)?;
+            let disks = ServedDisks::of(&file);
+            disks.iter().try_for_each(|disks| disks.must_be_read(&file))?;
+            let added = file::add(&file, disks.map_or(0, |disks| disks.newest_generation()))?;
             let value = json!({ "file": file, "generation": added.generation, "key_id": hex(&added.id()) });
             let next = if is_served_key_file(&file, context.config_file().ok().as_deref()) {
-                "`dfsctl serve` gives it to all servers of this machine within seconds. Put the same file on the metadata servers of other \
+                "`dfsctl serve` gives it to all disks and servers of this machine, so add it to no other disk. Put the same file on the metadata servers of other \
                  machines, if any have joined, then run `dfsctl key rotate`"
             } else {
                 "Put the same file on every metadata server, or in its keeper, then `dfsctl key rotate`"
@@ -75,6 +77,7 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
         }
         KeyCommand::Prune { file, status, countdown } => {
             let file = given_or_dev(file, context)?;
+            let mut folders = Vec::new();
             let (generation, key_id, needed) = match status {
                 Some(saved) => saved_status(&crate::text_file::read(&saved)?).ok_or_else(|| {
                     CliError::usage(format!(
@@ -84,6 +87,7 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 })?,
                 None => {
                     let info = context.client().await?.master_key().await?;
+                    folders = old_folders(&info);
                     (info.generation, info.key_id.to_vec(), still_needed(&info))
                 }
             };
@@ -91,6 +95,7 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 let message = format!("the old master key is still needed: {why}");
                 return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) });
             }
+            folders.extend(local_folders(&key_id, Some(&file), context));
             let held = file::read(&file)?;
             let old: Vec<u32> =
                 held.iter().map(|master| master.generation).filter(|old| *old < generation).collect();
@@ -99,17 +104,24 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 let ids: Vec<String> = going.map(|master| hex(&master.id())).collect();
                 backups_must_not_need(&ids, &file, context.config_file().ok().as_deref())?;
                 let plan = format!(
-                    "This will delete {} from {}. Backups from before the rotation do not open without the old keys.",
+                    "This will delete {} from {}. Backups from before the rotation do not open without the old keys.{}",
                     generations(&old),
-                    file.display()
+                    file.display(),
+                    about_folders(&folders)
                 );
                 countdown.announce(context, &plan).await?;
             }
             let removed = file::prune(&file, generation, &key_id)?;
-            context.output.result(&json!({ "file": file, "removed": removed }), || match removed.as_slice() {
-                [] => format!("{} has no old generation", file.display()),
-                removed => format!("removed {} from {}", generations(removed), file.display()),
-            })
+            context.output.result(
+                &json!({ "file": file, "removed": removed, "old_folders": folders }),
+                || {
+                    let done = match removed.as_slice() {
+                        [] => format!("{} has no old generation", file.display()),
+                        removed => format!("removed {} from {}", generations(removed), file.display()),
+                    };
+                    done + &about_folders(&folders)
+                },
+            )
         }
         KeyCommand::Ls { file } => {
             let file = given_or_dev(file, context)?;
@@ -181,12 +193,46 @@ fn plural(some: &[String], one: &'static str, many: &'static str) -> &'static st
 }
 
 /// Folders that metadata servers keep from before a loss. They may have keys of any generation.
-fn old_folders(info: &v1::MasterKeyInfo) -> Vec<(String, String)> {
+fn old_folders(info: &v1::MasterKeyInfo) -> Vec<String> {
     let of = |member: &v1::Member| {
-        let folders = member.keys.iter().flat_map(|keys| keys.old_folders.clone());
-        folders.map(|folder| (member.name.clone(), folder)).collect::<Vec<_>>()
+        let folders = member.keys.iter().flat_map(|keys| &keys.old_folders);
+        folders.map(|folder| format!("{folder} in the data directory of {}", member.name)).collect::<Vec<_>>()
     };
     info.members.iter().flat_map(of).collect()
+}
+
+/// Those on this machine's disks, which no server reports.
+fn local_folders(key_id: &[u8], key_file: Option<&Path>, context: &Context) -> Vec<String> {
+    let config = context.config_file().ok();
+    let files: Vec<_> = key_file.into_iter().chain(config.as_deref()).collect();
+    folders_of_older_keys(key_id, &files).iter().map(|folder| folder.display().to_string()).collect()
+}
+
+fn about_folders(folders: &[String]) -> String {
+    if folders.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\nAn older generation still opens these folders, or lies in them:\n  {}\n`dfsctl serve` renews its own backup. Another \
+         folder may have the only record of files from before a loss: delete it once you miss none, and until then keep a copy of \
+         the older generation.",
+        folders.join("\n  ")
+    )
+}
+
+/// Prints how things stand, with the folders that a finished rotation has not reached.
+fn report(
+    info: &v1::MasterKeyInfo,
+    context: &Context,
+    text: fn(&v1::MasterKeyInfo) -> String,
+) -> Result<(), CliError> {
+    let mut folders = Vec::new();
+    if still_needed(info).is_none() {
+        folders = [old_folders(info), local_folders(&info.key_id, None, context)].concat();
+    }
+    let mut value = info_json(info);
+    value["old_folders"] = json!(folders);
+    context.output.result(&value, || text(info) + &about_folders(&folders))
 }
 
 fn info_json(info: &v1::MasterKeyInfo) -> Value {
@@ -280,19 +326,13 @@ fn sentence(info: &v1::MasterKeyInfo) -> String {
 
 /// What is left to do once no server needs an older generation.
 fn older_may_go(info: &v1::MasterKeyInfo) -> String {
-    let mut text = format!(
-        " No metadata server has anything left that an older generation can open. Remove the older \
+    format!(
+        " The present metadata servers have erased what older generations open from their state and logs. Remove the older \
          generations from the master key files (`dfsctl key prune FILE`).\nBackups made before {} still need the older \
-         generation. Keep a copy of it with these backups and nowhere else, or delete them.",
+         generation. Keep a copy of it with these backups and nowhere else, or delete them. It also opens what removed metadata \
+         servers have left on their disks.",
         format::time(info.done_unix_ms)
-    );
-    for (server, folder) in old_folders(info) {
-        text += &format!(
-            "\n{server} has the folder {folder} in its data directory, with files from before a loss. The older generation \
-             may open them too. Delete the folder when nobody needs it any more."
-        );
-    }
-    text
+    )
 }
 
 #[cfg(test)]

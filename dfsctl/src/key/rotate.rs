@@ -3,13 +3,16 @@
 use std::time::{Duration, Instant};
 
 use dfs_client::{Client, v1};
+use dfsctl_setup::serve::ServedDisks;
 
-use super::{dev_file, file, info_json, not_erased, sentence};
+use super::{dev_file, file, not_erased, report, sentence};
 use crate::{CliError, Context, Exit};
 
 /// The servers read their key file again every second.
 const READ_AGAIN: Duration = Duration::from_secs(30);
-const COMMAND_GRACE: Duration = Duration::from_secs(5);
+const GRACE: Duration = Duration::from_secs(5);
+/// `dfsctl serve` copies a new key to its disks every few seconds.
+const SPREAD: Duration = Duration::from_secs(20);
 const LOOK: Duration = Duration::from_millis(500);
 /// A server that is silent for so long is not waited for.
 const SILENCE: Duration = Duration::from_secs(30);
@@ -30,11 +33,13 @@ pub(crate) struct RotateArgs {
 pub(super) async fn run(args: RotateArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let mut info = client.master_key().await?;
-    // A server that has just got its SIGHUP may still wait for its command.
-    let end = Instant::now() + COMMAND_GRACE;
-    while info.members.iter().any(has_command)
+    // A key that was added a moment ago is still on its way to the servers, as is a SIGHUP's to their command.
+    let served = || context.config_file().ok().and_then(|config| ServedDisks::of(&config));
+    let on_disks = served().map_or(0, |disks| disks.newest_generation());
+    let end = Instant::now() + if on_disks > info.generation { SPREAD } else { GRACE };
+    while dev_file(context).is_none()
         && !info.rotating
-        && newer(&info).is_none()
+        && newer(&info).is_none_or(|new| new.generation < on_disks)
         && Instant::now() < end
     {
         tokio::time::sleep(LOOK).await;
@@ -48,13 +53,20 @@ pub(super) async fn run(args: RotateArgs, context: &Context) -> Result<(), CliEr
             Some(new) => until_all_have(&client, context, new.generation).await.unwrap_or(new),
             None => match dev_file(context) {
                 Some(file) => {
-                    let added = file::add(&file)?;
+                    let added = file::add(&file, 0)?;
                     context.output.note(format!("generation {} is in {}", added.generation, file.display()));
                     until_all_have(&client, context, added.generation).await?
                 }
                 None => return Err(steps(&info)),
             },
         };
+        let end = Instant::now() + SPREAD;
+        while let Some(Err(error)) = served().map(|disks| disks.must_all_have(&new, &info.members)) {
+            if Instant::now() >= end {
+                return Err(error);
+            }
+            tokio::time::sleep(LOOK).await;
+        }
         info = client.rotate_master_key(new.generation, &new.key_id).await?;
     }
     if !args.no_wait {
@@ -67,7 +79,7 @@ pub(super) async fn run(args: RotateArgs, context: &Context) -> Result<(), CliEr
             _ => error,
         })?;
     }
-    context.output.result(&info_json(&info), || sentence(&info))
+    report(&info, context, sentence)
 }
 
 /// The newest generation that some server has, if it is newer than the present one.
@@ -111,8 +123,9 @@ async fn until_all_have(
             let masters = member.keys.as_ref().map(|keys| keys.masters.as_slice()).unwrap_or_default();
             masters.iter().find(|master| master.generation == generation).cloned()
         };
-        let lacking = info.members.iter().find(|member| found(member).is_none());
-        match (lacking, info.members.first().and_then(found)) {
+        let first = info.members.first().and_then(found);
+        let lacking = info.members.iter().find(|member| found(member).is_none() || found(member) != first);
+        match (lacking, first) {
             (None, Some(new)) => return Ok(new),
             (Some(member), _) if Instant::now() > end => {
                 let message =

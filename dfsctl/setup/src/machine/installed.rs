@@ -90,7 +90,7 @@ pub(crate) fn machine_name() -> Option<String> {
 }
 
 /// Those of metadata servers first, because the others depend on them.
-pub(super) fn settings_files() -> Result<Vec<PathBuf>, CliError> {
+pub(crate) fn settings_files() -> Result<Vec<PathBuf>, CliError> {
     let listed =
         std::fs::read_dir(SETTINGS_DIR).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
     let mut files: Vec<PathBuf> =

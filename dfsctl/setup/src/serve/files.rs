@@ -10,7 +10,7 @@ use super::instance::Instance;
 use super::kit::{self, MASTER_KEY, key_command};
 use super::manifest::{FORMAT, Label, Phase};
 use crate::http_environment::HttpEnvironment;
-use crate::machine::disk_layout::{MEMBERS, member_dir};
+use crate::pki::kit_client;
 use crate::{CliError, private_file};
 
 /// In [`super::manifest::Manifest::s3_env`].
@@ -35,7 +35,7 @@ impl Instance {
         let outcomes: Vec<_> =
             in_use.map(|(number, disk)| (*number, self.write_disk(*number, disk))).collect();
         for (_, disk) in self.disks.iter_mut().filter(|(number, _)| self.manifest.is_retired(**number)) {
-            (disk.is_writable, disk.is_new) = (false, disk.is_new && !disk.file(LABEL).exists());
+            (disk.is_writable, disk.is_new) = (false, disk.is_new && !disk.pinned(LABEL).exists());
         }
         let is_fatal = self.manifest.phase != Phase::Running || outcomes.iter().all(|(_, one)| one.is_err());
         for (number, outcome) in outcomes {
@@ -47,7 +47,17 @@ impl Instance {
             }
             self.report(&format!("write {number}"), outcome);
         }
+        // The operator may keep that folder read-only. Then it has no API key of ours.
+        if let Some(dir) = self.manifest.kit.clone().filter(|dir| is_writable_kit(dir)) {
+            let written = self.kit.write_root(&dir).and_then(|()| self.write_kit_client(&dir));
+            self.report("write kit", written);
+        }
         Ok(())
+    }
+
+    fn write_kit_client(&self, dir: &Path) -> Result<(), CliError> {
+        let Some(api_key) = &self.kit.api_key else { return Ok(()) };
+        kit_client::write(dir, &self.kit.root, api_key, &self.metadata_addresses(), &self.endpoint.web_url)
     }
 
     /// A new master key waits until the cluster has said that the disk is still its own. Only members cannot wait for that.
@@ -56,9 +66,9 @@ impl Instance {
         let has_member = record.active_member().is_some();
         if record.removed {
             // One of more members is about to be removed too.
-            return has_member && self.manifest.members.len() < MEMBERS;
+            return has_member && self.manifest.needs_removed_members();
         }
-        self.knows_removals || has_member || !disk.file(kit::FOLDER).join(MASTER_KEY).exists()
+        self.knows_removals || has_member || !disk.pinned(kit::FOLDER).join(MASTER_KEY).exists()
     }
 
     fn write_disk(&self, number: u32, disk: &Disk) -> Result<(), CliError> {
@@ -66,14 +76,18 @@ impl Instance {
             return Err(CliError::failed(format!("the disk at {} has gone", disk.path.display())));
         }
         let manifest = &self.manifest;
-        // Others may fetch ca.pem, and nothing else.
-        make_folder(&disk.file(""), 0o711)?;
-        let label = serde_json::json!(Label { format: FORMAT, disk: number, manifest: manifest.clone() });
-        write(&disk.file(LABEL), &format!("{label:#}\n"), Durability::Synced)?;
+        disk.write_label(&Label { format: FORMAT, disk: number, manifest: manifest.clone() })?;
         if manifest.kit.is_none() && self.may_get_kit(number, disk) {
-            self.kit.write(&disk.file(kit::FOLDER))?;
+            for generation in self.kit.write(&disk.pinned(kit::FOLDER))? {
+                self.output.warning(format!(
+                    "{} had another key as generation {generation} than the other disks. That key is a comment in the file now, and \
+                     theirs has replaced it. A copy of that file may open no backup: copy the recovery kit again",
+                    disk.file(kit::FOLDER).join(MASTER_KEY).display()
+                ));
+            }
+            self.write_kit_client(&disk.pinned(kit::FOLDER))?;
         }
-        let derive = |name: &str, text: &str| write(&disk.file(name), text, Durability::Derived);
+        let derive = |name: &str, text: &str| write(&disk.pinned(name), text, Durability::Derived);
         derive("ca.pem", self.kit.root.cert_pem())?;
         derive("admin.key", &format!("{}\n", manifest.admin_key))?;
         derive("dfsctl.toml", &self.client_settings())?;
@@ -86,7 +100,7 @@ impl Instance {
             };
             derive("s3.env", &(manifest.s3_env.replace(CA_PLACEHOLDER, &ca_line(disk)) + &for_curl.lines()))?;
         }
-        let servers = disk.file("servers");
+        let servers = disk.pinned("servers");
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&servers);
         made.map_err(|error| CliError::io(format!("making {}", servers.display()), error))?;
         for server in manifest.servers().iter().filter(|server| server.disk.is_none_or(|own| own == number)) {
@@ -100,11 +114,11 @@ impl Instance {
             derive("servers/founding.key", founding_key)?;
         }
         if manifest.disks[&number].active_member().is_some() {
-            make_folder(&member_dir(&disk.path), 0o700)?;
+            make_folder(&disk.pinned("member"), 0o700)?;
         }
         // `dfsctl cluster approve` looks beside dfsctl.toml. Without links, it takes --master-key-file.
         let target = manifest.kit.as_deref().unwrap_or(Path::new(kit::FOLDER)).join(MASTER_KEY);
-        let link = disk.file(MASTER_KEY);
+        let link = disk.pinned(MASTER_KEY);
         // With a command, an approval must not find a file whose key it would send.
         let is_wanted = key_command().is_none();
         if link.read_link().is_ok_and(|old| old != target || !is_wanted) {
@@ -127,6 +141,10 @@ impl Instance {
     }
 }
 
+pub(super) fn is_writable_kit(dir: &Path) -> bool {
+    dir.join("ca.key").exists() && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
+}
+
 /// The line of s3.env that names the ca.pem of this disk.
 pub(super) fn ca_line(disk: &Disk) -> String {
     use dfsctl_kit::s3_environment::{CA, Environment};
@@ -135,7 +153,7 @@ pub(super) fn ca_line(disk: &Disk) -> String {
     lines.lines().find(|line| line.contains(CA)).unwrap_or(CA_PLACEHOLDER).to_owned()
 }
 
-pub(super) fn make_folder(path: &Path, mode: u32) -> Result<(), CliError> {
+pub(crate) fn make_folder(path: &Path, mode: u32) -> Result<(), CliError> {
     if path.is_dir() {
         return Ok(());
     }
