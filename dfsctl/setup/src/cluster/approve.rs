@@ -51,21 +51,15 @@ struct Approval {
 }
 
 pub(super) async fn run(args: ApproveArgs, client: &Client, context: &Context) -> Result<(), CliError> {
-    let source = key_source::named_or_installed(args.master_key_file, args.master_key_command.as_deref());
-    let source = source.or_else(|| beside_config(context).map(MasterKeySource::File)).ok_or_else(|| {
+    let source =
+        key_source::named_or_installed(args.master_key_file, args.master_key_command.as_deref(), context);
+    let source = source.ok_or_else(|| {
         CliError::usage("approving a join needs the master key, and this machine has no metadata server")
             .with_hint(
                 "name the file with --master-key-file: the recovery kit has it as authority/master.key. Or give --master-key-command",
             )
     })?;
     approve(&args.fingerprints, &source, None, client, context).await
-}
-
-/// As in a recovery kit, and in the folder of `dfsctl serve`.
-fn beside_config(context: &Context) -> Option<PathBuf> {
-    let config = context.config_file().ok()?;
-    let files = ["master.key", "../authority/master.key"].map(|name| config.with_file_name(name));
-    files.into_iter().find(|file| file.exists())
 }
 
 /// With `root`, the certificates are signed here and not by the cluster.

@@ -35,6 +35,11 @@ pub(super) fn follow_in_server(settings: &Path, addresses: &[String]) -> Result<
     rewrite(settings, addresses, is_marked)
 }
 
+/// The line for a new dfsctl.toml, which [`follow`] then changes.
+pub(crate) fn managed_line(addresses: &[String]) -> String {
+    metadata_setting(addresses)
+}
+
 fn is_marked(line: &str) -> bool {
     line.starts_with("metadata = [") && line.trim_end().ends_with(MANAGED_MARK)
 }

@@ -8,18 +8,32 @@ use server_kit::MasterKeySource;
 use zeroize::Zeroizing;
 
 use crate::machine::installed;
-use crate::{CliError, Exit, text_file};
+use crate::{CliError, Context, Exit, text_file};
 
 /// Begins an envelope that has only the id of the key. It is not UTF-8, so release 0.10 refuses it and installs nothing.
 const ID_ONLY: &[u8] = b"\xffkey id ";
 
-/// What the flags of a command name, or else the settings of this machine's metadata server, or the variable of `dfsctl serve`.
-pub(crate) fn named_or_installed(file: Option<PathBuf>, command: Option<&str>) -> Option<MasterKeySource> {
+/// What the flags of a command name, or else the settings of this machine's metadata server, or the variable of `dfsctl serve`,
+/// or the file beside the dfsctl.toml in use.
+pub(crate) fn named_or_installed(
+    file: Option<PathBuf>,
+    command: Option<&str>,
+    context: &Context,
+) -> Option<MasterKeySource> {
     let of_line = |line: &str| MasterKeySource::Command(MasterKeySource::command(line));
     let named = file.map(MasterKeySource::File).or(command.map(of_line));
     named
         .or_else(installed::master_key_source)
         .or_else(|| crate::serve::key_command().as_deref().map(of_line))
+        .or_else(|| beside_config(context).map(MasterKeySource::File))
+}
+
+/// As in the folder of `dfsctl serve`, and in both kinds of recovery kit.
+fn beside_config(context: &Context) -> Option<PathBuf> {
+    let config = context.config_file().ok()?;
+    let in_kit = ["../authority/master.key", "../master.key"].map(|name| config.with_file_name(name));
+    let in_kit = in_kit.into_iter().filter(|file| file.with_file_name("ca.pem").exists());
+    [config.with_file_name("master.key")].into_iter().chain(in_kit).find(|file| file.exists())
 }
 
 /// The text, and its keys. Unlike a server, dfsctl takes a file of any owner and mode.

@@ -15,8 +15,8 @@ use transport::ChainSummary;
 use transport::ca::root_of_key;
 use zeroize::Zeroizing;
 
-use super::key_source;
 use super::kit::RecoveryKit;
+use super::{key_source, kit_client};
 use crate::machine::member_list;
 use crate::{CliError, Context, Exit, private_file, text_file};
 
@@ -30,7 +30,7 @@ use crate::{CliError, Context, Exit, private_file, text_file};
 pub(super) struct CheckKitArgs {
     /// The recovery kit, or the folder of `dfsctl pki init`
     dir: PathBuf,
-    /// Add the master keys that the kit lacks, and the members' addresses. It keeps its old keys, which older backups need
+    /// Add what the kit lacks: master keys, the members' addresses, and client/dfsctl.toml. It keeps its old keys, which older backups need
     #[arg(long)]
     update: bool,
     /// Where --update takes them from [default: the file or the command of this machine's metadata server]
@@ -46,11 +46,17 @@ pub(super) async fn run(args: CheckKitArgs, context: &Context) -> Result<(), Cli
     let mut added = Vec::new();
     if args.update {
         trusted_root(&kit, &client)?;
-        let source = key_source::named_or_installed(args.master_key_file, args.master_key_command.as_deref());
+        let source =
+            key_source::named_or_installed(args.master_key_file, args.master_key_command.as_deref(), context);
         added = add_keys(&kit.master_key_file(), source.as_ref(), &needed_keys(&client).await?.0).await?;
-        let config = args.dir.join("client/dfsctl.toml");
+        let (config, members) = (args.dir.join(kit_client::CONFIG), client.enrollment().await?.members);
         if config.exists() {
-            member_list::follow(&config, &client.enrollment().await?.members)?;
+            member_list::follow(&config, &members)?;
+        }
+        if !RecoveryKit::is_in(&args.dir) && !kit_client::has_valid_key(&args.dir, context).await? {
+            let api_key = kit_client::create_api_key(&client, "recovery kit".to_owned()).await?;
+            kit_client::write(&args.dir, &kit.root, &api_key, &members, &client.config().web_url)?;
+            context.output.note(format!("{} has a new API key of yours", config.display()));
         }
     }
     let recorded = confirm(&kit, &client).await?;

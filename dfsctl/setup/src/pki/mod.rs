@@ -8,6 +8,7 @@ mod folder;
 pub(crate) mod key_source;
 pub mod kit;
 pub(crate) mod kit_check;
+pub(crate) mod kit_client;
 mod make;
 mod master_key;
 mod names;

@@ -124,7 +124,7 @@ pub(super) async fn run(args: &DrillArgs, context: &Context) -> Result<(), CliEr
     let target = path.to_string_lossy();
     let kit = args.kit.as_deref().map(RecoveryKit::open_keys).transpose()?;
     let key_file = kit.as_ref().map(RecoveryKit::master_key_file).or_else(|| args.master_key_file.clone());
-    let key_source = key_source::named_or_installed(key_file, args.master_key_command.as_deref())
+    let key_source = key_source::named_or_installed(key_file, args.master_key_command.as_deref(), context)
         .ok_or_else(|| {
             CliError::usage("a drill needs the master key, and none was found on this machine")
                 .with_hint("name it with --kit DIR, --master-key-file FILE or --master-key-command COMMAND")
