@@ -194,7 +194,7 @@ def restore_beside_healthy_machines():
     put(ledger, 2)
     dfsctl("cluster backup before-growth")
     copy("a/metadata/recovery-kit", "kit")
-    peers = [Peer("b", 2), Peer("c", 3)]
+    peers = [Peer("second", 2), Peer("third", 3)]
     dfsctl("cluster approve", *[peer.begin_join() for peer in peers])
     for peer in peers:
         peer.end_join()

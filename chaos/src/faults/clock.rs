@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::needs;
 
-const LIBRARY: &[&str] = &[
+pub const LIBRARY: &[&str] = &[
     "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib/aarch64-linux-gnu/faketime/libfaketimeMT.so.1",
     "/usr/lib64/faketime/libfaketimeMT.so.1",

@@ -24,7 +24,7 @@ pub const RESTORE_AFTER_DRAINS: Scenario = Scenario {
 pub const REMOVAL_AFTER_RESTORE: Scenario = Scenario {
     name: "removal-after-restore",
     about: "A drained node has copies that a restored state does not list. It was down during the recovery, and is removed \
-            as soon as it is back.",
+            once the operator has been told what it keeps.",
     run: |context| {
         let cluster = Cluster::start(&options().chunk_servers(3))?;
         removal_after_restore(&cluster, context.seed).with_context(|| cluster.log_tails(12))
@@ -102,6 +102,8 @@ fn restore(cluster: &Cluster, seed: u64, are_stopped: bool) -> Result<()> {
         mount(&mount_point, &disk)?;
         cluster.start_all(&stopped)?;
         until("the files to come back", PATIENCE, || check_files(cluster, seed, &["--timeout=5"]))?;
+        // These two have missed the end.
+        cluster.command(["cluster", "end-recovery"]).output()?;
     }
     check_files(cluster, seed, &["--timeout=10"])?;
     for node in FIRST {
@@ -125,6 +127,10 @@ fn removal_after_restore(cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl([Path::new("cluster"), Path::new("restore"), &saved])?;
     cluster.dfsctl(["cluster", "end-recovery"])?;
     cluster.start_all(&n1)?;
+    let refused = cluster.command(["machine", "remove", "n1"]).output()?;
+    ensure!(String::from_utf8_lossy(&refused.stderr).contains("end-recovery"), "{refused:?}");
+    let ended = cluster.json(["cluster", "end-recovery"])?;
+    ensure!(ended["kept_copies"] == 2, "{ended}");
     cluster.dfsctl(["machine", "remove", "n1"])?;
     check_files(cluster, seed, &[])
 }

@@ -240,6 +240,7 @@ fn backup_and_restore(context: &Context) -> Result<()> {
     until("the purged chunks off the disks", PATIENCE, || {
         let left = copies_of(&cluster, &purged)? + copies_of(&cluster, &returned)?;
         ensure!(left == 0, "{left} copies");
+        ensure!(counter(&cluster, "pending_purges")? == 0, "the tickets of the older state wait");
         Ok(())
     })?;
     cluster.no_deficits(PATIENCE)?;
@@ -268,13 +269,12 @@ fn backup_and_restore(context: &Context) -> Result<()> {
     ensure!(lost == "dfs://others/purged", "{lost}");
     let kept = copies_of(&cluster, &later)?;
     ensure!(kept == 3 * later.len() as u64, "{kept} copies of what came after the backup");
-    until("all that is kept counted, and the old tickets delivered", PATIENCE, || {
-        ensure!(counter(&cluster, "pending_purges")? == 0, "tickets wait");
+    until("all that is kept counted", PATIENCE, || {
         let recovery = cluster.json(["cluster", "status"])?["recovery"].clone();
         ensure!(recovery["nodes_counted"] == 3 && recovery["kept_copies"] == kept, "{recovery}, not {kept}");
         Ok(())
     })?;
-    ensure!(copies_of(&cluster, &later)? == kept, "an old ticket deleted what was put again");
+    ensure!(copies_of(&cluster, &later)? == kept, "something was deleted while the recovery was open");
     let refused = cluster.command([Path::new("cluster"), Path::new("restore"), &folder]).output()?;
     ensure!(refused.status.code() == Some(4), "into a cluster with buckets: {refused:?}");
 

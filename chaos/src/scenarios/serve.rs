@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use super::Scenario;
 use crate::cluster::{binaries, checked};
-use crate::faults::needs;
+use crate::faults::{clock, needs};
 use crate::scenario::Tier;
 
 pub const SUPERVISION: Scenario = Scenario {
@@ -54,7 +54,7 @@ pub const LIFE: Scenario = Scenario {
     name: "serve-life",
     about: "A seeded life of one machine, full of slips. Its operator does only what the programs print. No acknowledged file is \
             lost, and every printed promise is true.",
-    run: |_| run_script("life.py"),
+    run: |_| run_with_clock("life.py"),
     tier: Tier::Ci,
     ..Scenario::DEFAULT
 };
@@ -81,6 +81,42 @@ pub const SYNC_ROLLBACK: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const FOREIGN_DISK: Scenario = Scenario {
+    name: "serve-foreign-disk",
+    about: "Another server's disk is mounted, renamed or linked at the path of a running disk, and nothing is written to it.",
+    run: |_| run_script("foreign_disk.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const SLIPS: Scenario = Scenario {
+    name: "serve-slips",
+    about: "A value after a switch, other folders in the unit, a damaged serve.json, the entries of a NAS, and a stop during \
+            downloads.",
+    run: |_| run_script("slips.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const MASTER_KEYS: Scenario = Scenario {
+    name: "serve-master-keys",
+    about: "Master keys are added on the wrong disks and at the wrong times, and no restore fails for it.",
+    run: |_| run_script("master_keys.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const WRONG_CLOCK: Scenario = Scenario {
+    name: "serve-wrong-clock",
+    about: "serve starts with a wrong clock, which is then set. It needs no restart.",
+    run: |_| run_with_clock("wrong_clock.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const LEFT_KEYS: Scenario = Scenario {
+    name: "serve-left-keys",
+    about: "A copy of the kit outlives the first machine, and the keys on removed disks do not.",
+    run: |_| run_script("left_keys.py"),
+    ..Scenario::DEFAULT
+};
+
 pub const IP_FAMILIES: Scenario = Scenario {
     name: "ip-families",
     about: "Servers that listen on [::] work over IPv4 and IPv6, also where IPv6 is off or not in the kernel.",
@@ -95,6 +131,11 @@ pub const CSI_PROVISIONER: Scenario = Scenario {
     run: |_| run_script("provisioner.py"),
     ..Scenario::DEFAULT
 };
+
+fn run_with_clock(script: &str) -> Result<()> {
+    needs::file(clock::LIBRARY, "libfaketime")?;
+    run_script(script)
+}
 
 fn run_script(script: &str) -> Result<()> {
     needs::root()?;

@@ -74,10 +74,12 @@ impl Histories {
     pub fn advance(&mut self, leader: FollowedHistory) -> bool {
         let Some(current) = self.all.iter_mut().rfind(|history| !history.is_lost) else { return false };
         let Some((own, new)) = current.mark.zip(leader.mark) else { return false };
-        if own.has_author_of(&new) && new.index >= own.index {
+        // A leader that was resumed from a snapshot of its memory keeps its term, and only its index falls.
+        let is_same = own.has_author_of(&new) && new.index >= own.index;
+        if is_same {
             *current = leader;
         }
-        own.has_author_of(&new)
+        is_same
     }
 
     /// A leader up to release 1.0.0-rc.1 names only its position.
@@ -125,6 +127,7 @@ mod tests {
         let mut histories = Histories::default();
         assert!(!histories.registered(history(1, 5), &[]));
         assert!(histories.advance(history(1, 9)) && !histories.advance(history(2, 10)));
+        assert!(!histories.advance(history(1, 8)), "the leader has gone back");
         assert!(histories.registered(history(900, 900), &[mark(1, 9)]));
         assert!(histories.advance(history(900, 950)));
         assert!(!histories.registered(history(901, 951), &[mark(1, 9)]), "an election in the new history");

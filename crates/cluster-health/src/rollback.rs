@@ -20,7 +20,9 @@ pub(crate) fn keeps(rollback: &v1::Rollback, finding: &Finding) -> bool {
 }
 
 pub(crate) fn findings(rollback: &v1::Rollback, status: &v1::ClusterStatusResponse) -> Vec<Finding> {
-    let of_member = |name: &String| match status.unknown_members.contains(name) {
+    let of_member = |name: &String| match status.members.iter().all(|member| member.name != *name)
+        && !status.members.is_empty()
+    {
         true => of_unknown(name),
         false => of_silent(name, &status.members),
     };

@@ -44,14 +44,14 @@ impl OwnHistory {
 }
 
 impl ReplicaManager {
-    /// Returns the marks of the node that this history lacks. `confirmed` is a linearizable view that was taken after the request came,
+    /// Returns what the node has heard of and this history lacks. `confirmed` is a linearizable view that was taken after the request came,
     /// so a leader that was merely replaced never gets here.
     pub(crate) fn compare_history(
         &self,
         node: &NodeId,
         request: &v1::RegisterNodeRequest,
         confirmed: &View,
-    ) -> Result<Vec<HistoryMark>, DfsError> {
+    ) -> Result<LostHistory, DfsError> {
         if request.histories.len() > MAX_FOLLOWED_HISTORIES + 2 || !request.histories.iter().all(is_bounded) {
             return Err(DfsError::new(
                 ErrorCode::InvalidArgument,
@@ -80,13 +80,15 @@ impl ReplicaManager {
             );
             return Err(DfsError::new(ErrorCode::FailedPrecondition, why).with_reason("history_outlived"));
         }
-        let marks = lost.marks.clone();
-        if self.ahead.registers(node, lost) {
-            tracing::warn!(%node, ?marks, ?now, "the node has heard of entries that this metadata lacks, and deletes nothing");
+        Ok(lost)
+    }
+
+    pub(crate) fn note_history(&self, node: &NodeId, lost: &LostHistory) {
+        if self.ahead.registers(node, lost.clone()) {
+            tracing::warn!(%node, marks = ?lost.marks, "the node has heard of entries that this metadata lacks, and deletes nothing");
             self.unclaimed.forget_node(node);
             self.registry.wish_walk(node);
         }
-        Ok(marks)
     }
 
     fn lost_of(&self, node: &NodeId, histories: &[FollowedHistory], own: &OwnHistory) -> LostHistory {
@@ -96,14 +98,13 @@ impl ReplicaManager {
                 true => Standing::Contained,
                 false => own.standing(history),
             };
-        // A node that comes back to its first history has only been a guest of the others. This one has lost nothing.
         let has_authors = histories.iter().all(|history| history.mark.is_some_and(|mark| mark.has_author()));
-        let is_at_home = has_authors && standing(&histories[0]) == Standing::Contained;
-        let mut lost = LostHistory::default();
+        let is_guest = has_authors && standing(&histories[0]) == Standing::Contained;
+        let mut lost = LostHistory { is_guest, ..Default::default() };
         for history in histories.iter().filter(|history| standing(history) != Standing::Contained) {
             let mark = history.mark.unwrap_or_default();
             lost.marks.push(mark);
-            if standing(history) == Standing::Lost && !is_at_home {
+            if standing(history) == Standing::Lost {
                 // The terms of a new group follow its first index.
                 lost.reached = lost.reached.max(Some(mark.index.max(mark.term)));
             }
@@ -127,7 +128,7 @@ impl ReplicaManager {
             return LostHistory {
                 marks: vec![mark],
                 reached: Some(seen.index.max(seen.term)),
-                members: Vec::new(),
+                ..Default::default()
             };
         }
         // An operator can have it forget.
@@ -139,11 +140,15 @@ impl ReplicaManager {
 
     /// Those that an operator has given up stay in the list until they know of it.
     pub fn nodes_ahead(&self, nodes: &[query::NodeView]) -> Vec<v1::NodeAhead> {
-        let of = |name: &String| {
-            let node = NodeId::new(name.as_str()).ok()?;
+        let of = |row: &v1::NodeRow| {
+            let (name, node) = (&row.node_id, NodeId::new(row.node_id.as_str()).ok()?);
             let lost =
                 self.ahead.get(&node).or_else(|| self.ahead.is_untold(&node).then(LostHistory::default))?;
             let kept = self.unclaimed.of(&node);
+            // It cannot be counted or told, and shows its marks again when it is back.
+            if lost.reached.is_none() && !self.node_at(row.clone()).ok()?.alive {
+                return None;
+            }
             Some(v1::NodeAhead {
                 node_id: name.clone(),
                 went_back: lost.reached.is_some(),
@@ -152,7 +157,14 @@ impl ReplicaManager {
                 kept_bytes: kept.unwrap_or_default().bytes,
             })
         };
-        nodes.iter().filter_map(|node| of(&node.row.node_id)).collect()
+        nodes.iter().filter_map(|node| of(&node.row)).collect()
+    }
+
+    /// Whether the node runs, and keeps chunks that `dfsctl cluster end-recovery` would count.
+    pub(crate) fn keeps_lost_history(&self, kv: &dyn KvRead, name: &str) -> Result<bool, DfsError> {
+        let Some(found) = query::node(kv, name)? else { return Ok(false) };
+        let at = self.node_at(found.row)?;
+        Ok(at.alive && self.ahead.contains(&at.node))
     }
 
     /// Addresses by name, of members that only chunk servers know. They may have newer metadata.
@@ -170,7 +182,7 @@ impl ReplicaManager {
             let verdict = self.registry.verdict(&at.node, at.incarnation, self.liveness, self.now());
             nodes.push((at.node, verdict == Verdict::Down));
         }
-        Ok(self.ahead.reached_by_most(&nodes))
+        Ok(self.ahead.reached_by_most(&nodes, query::open_recovery(kv)?.is_some()))
     }
 
     /// An operator has accepted the cost of these nodes. Those whose chunks are not counted go on keeping them.

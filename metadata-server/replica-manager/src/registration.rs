@@ -242,6 +242,11 @@ impl ReplicaManager {
         let found = query::node(&view, node.as_str())?;
         let (known, chunks) = found.map(|found| (found.row, found.incarnation.chunks)).unzip();
         let same = known.as_ref().filter(|row| row.incarnation == request.incarnation);
+        // A disk that is refused below is evidence too, but must not speak for the one that runs under its name.
+        let listed = known.as_ref().and_then(|row| Incarnation::from_slice(&row.incarnation).ok());
+        if listed.is_none_or(|listed| !self.registry.was_heard(node, listed)) {
+            self.note_history(node, &lost);
+        }
         // Checked here too, so that a server that asks every second does not fill the log.
         if let (Some(known), None) = (&known, same) {
             query::may_return(known, feature_level)?;
@@ -307,6 +312,7 @@ impl ReplicaManager {
         let secret = self.secrets.unwrap(&incarnation, &row.wrapped_secret)?;
         let clock = query::clock(&view)?;
         let now = (self.now(), self.clock.unix_millis());
+        self.note_history(node, &lost);
         self.registry.registered(node, &request, incarnation, now);
         self.registry.sure_after(node, incarnation, view.position());
         Ok(v1::RegisterNodeResponse {
@@ -316,7 +322,7 @@ impl ReplicaManager {
             epoch_floor: clock.epoch_floor,
             position: view.position().0,
             founding_id: founding_to_note(&view)?,
-            lost,
+            lost: lost.marks,
             history: None,
             revoked: None,
         })

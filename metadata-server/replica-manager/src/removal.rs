@@ -68,7 +68,7 @@ impl ReplicaManager {
     /// What apply cannot check. A node that is unknown or has listed copies passes, because apply refuses it.
     pub fn may_remove(&self, kv: &dyn KvRead, name: &str) -> Result<(), DfsError> {
         let is_open = query::open_recovery(kv)?.is_some();
-        if is_open || dfs_types::NodeId::new(name).is_ok_and(|node| self.ahead.contains(&node)) {
+        if is_open || self.keeps_lost_history(kv, name)? {
             let cause = if is_open { "a recovery is open" } else { "the metadata is older than its disk" };
             let message = format!(
                 "{cause}, so node {name} may hold the only copies of chunks that the state does not list there"

@@ -40,6 +40,7 @@ struct Cost {
 
 pub async fn run(args: EndRecoveryArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
+    open_if_needed(&client, args.countdown, context).await?;
     let Some(cost) = until_counted(&client, context).await? else {
         let value = json!({ "ended": false, "kept_copies": 0, "kept_bytes": 0, "nodes_not_counted": [], "unreadable_chunks": null });
         return context.output.result(&value, || "no recovery is open".to_owned());
@@ -121,6 +122,36 @@ impl Cost {
     }
 }
 
+/// Too few chunk servers may have shown a rollback to open a recovery by themselves. Without one, positions would be used twice.
+async fn open_if_needed(client: &Client, countdown: Countdown, context: &Context) -> Result<(), CliError> {
+    let before = client.status().await?;
+    if before.rollback.is_some() || !before.ahead.iter().any(|node| node.went_back) {
+        return Ok(());
+    }
+    let plan = format!(
+        "{} heard of later metadata than the cluster has, so a recovery opens first. Writes pause while the metadata servers form a \
+         new group.",
+        before.nodes_ahead.join(", ")
+    );
+    countdown.announce_reversible(context, &plan).await?;
+    let position = |status: &v1::ClusterStatusResponse| status.recovery.map(|open| open.position);
+    loop {
+        match client.status().await {
+            Ok(status)
+                if status.rollback.is_some()
+                    || position(&status) != position(&before)
+                    || status.nodes_ahead.is_empty() =>
+            {
+                return Ok(());
+            }
+            Ok(_) => drop(client.open_recovery().await?),
+            Err(error) if error.is_retryable() => {}
+            Err(error) => return Err(error.into()),
+        }
+        tokio::time::sleep(LOOK).await;
+    }
+}
+
 /// Waits until the chunk servers that are up are counted. None: no recovery is open, and no node keeps chunks.
 async fn until_counted(client: &Client, context: &Context) -> Result<Option<Cost>, CliError> {
     context.set_interrupt_message("interrupted; the recovery stays open");
@@ -128,10 +159,12 @@ async fn until_counted(client: &Client, context: &Context) -> Result<Option<Cost
     loop {
         let status = match client.status().await {
             // The leader starts again in the new group.
-            Err(error) if told_of_rollback && error.is_retryable() => continue,
+            Err(error) if told_of_rollback && error.is_retryable() => {
+                tokio::time::sleep(LOOK).await;
+                continue;
+            }
             status => status?,
         };
-        let must_open = status.recovery.is_none() && status.ahead.iter().any(|node| node.went_back);
         if status
             .rollback
             .as_ref()
@@ -141,10 +174,7 @@ async fn until_counted(client: &Client, context: &Context) -> Result<Option<Cost
             return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }
                 .with_hint("`dfsctl cluster check` shows the way out"));
         }
-        if must_open || status.rollback.is_some() {
-            if status.rollback.is_none() {
-                client.open_recovery().await?;
-            }
+        if status.rollback.is_some() {
             if !std::mem::replace(&mut told_of_rollback, true) {
                 context.output.note("the metadata went back in time: waiting for its recovery to open");
             }

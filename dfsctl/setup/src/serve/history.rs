@@ -2,6 +2,7 @@
 //! tell: by the members in their manifest, by their backup, and by what their chunk servers have heard.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use dfs_client::{Client, v1};
 use dfs_proto::history::Standing;
@@ -10,11 +11,15 @@ use dfs_types::{Clock as _, SystemClock};
 
 use super::instance::Instance;
 use super::manifest::{MemberState, Phase};
+use super::network::LOOPBACK;
 use super::start::Poll;
 use crate::dev::conflict;
 use crate::interrupted::quoted;
 use crate::machine::disk_layout::{backup_dir, member_dir};
 use crate::{CliError, format, readiness};
+
+/// Members compare their histories once a second.
+const FORK_IS_SEEN: Duration = Duration::from_secs(3);
 
 impl Instance {
     /// Fails if `listed` is from before one of the manifest's members joined. A recovery may have gone back that far on purpose.
@@ -72,7 +77,17 @@ impl Instance {
             };
             // A member that does not follow this leader may have more than the backup.
             let is_alone = self.manifest.remote_members().next().is_none();
-            if is_alone && listed.members.iter().all(|member| member.reachable) {
+            let (is_settled, rollback) = (
+                listed.members.len() == 1 || poll.0.elapsed() > FORK_IS_SEEN,
+                client.status().await.ok().and_then(|status| status.rollback),
+            );
+            if rollback.is_some_and(|rollback| !rollback.ahead.is_empty()) {
+                return Ok(());
+            }
+            if is_alone
+                && is_settled
+                && listed.members.iter().all(|member| member.reachable && !member.lagging)
+            {
                 return Err(self.older_than(&backup, &folder));
             }
             if !is_alone || poll.is_late() {
@@ -180,35 +195,61 @@ impl Instance {
         }
     }
 
-    /// What a member's `/ready` says of other machines that run this cluster. An error ends a restore, and a start goes on waiting.
-    pub fn heed_other_machines(&mut self, ready: &str) -> Result<bool, CliError> {
+    /// Acts on the `/ready` of the only member here, if it will not lead. Returns whether the operator was told why. An error ends the
+    /// start or the restore.
+    pub fn heed_lone_member(&mut self, ready: &str) -> Result<bool, CliError> {
         let body = serde_json::from_str(ready).unwrap_or_default();
         let (code, said) =
             (readiness::code(&body, "cluster"), body["reasons"]["cluster"].as_str().unwrap_or_default());
-        let rejoin = format!(
-            "use the other machines, where `dfsctl cluster check` says what to do. To bring this one back, run \
-             `dfsctl cluster token create HOST --replaces {}` there, and the printed `dfsctl join` here with empty folders",
-            self.manifest.machine
-        );
-        let is_restoring = matches!(self.manifest.phase, Phase::Restoring { .. } | Phase::Refilling { .. });
-        let is_alone =
-            self.manifest.own_members().filter(|(_, member)| member.state == MemberState::Voter).count() == 1;
+        if self.manifest.own_members().filter(|(_, member)| member.state == MemberState::Voter).count() != 1 {
+            return Ok(false);
+        }
+        let is_restoring = matches!(self.manifest.phase, Phase::Restoring { .. });
         let error = match code {
-            Some("member_waits" | "member_outlived") if is_restoring => {
-                let message = "the restore has stopped, because this cluster still runs on other machines, with newer metadata";
-                return Err(conflict(message).with_hint(rejoin));
+            Some("member_waits") if is_restoring => {
+                // The member is blank, and can join the others.
+                self.manifest.phase = Phase::Running;
+                self.save()?;
+                let message = "nothing was restored, because this cluster still runs on other machines, with newer metadata";
+                return Err(conflict(message).with_hint(format!(
+                    "start this server with your usual options. It then prints the command that makes it a member again:\n\n  {}",
+                    self.command()
+                )));
             }
-            Some("member_outlived") if is_alone => {
-                conflict("this cluster runs on other machines, with newer metadata than this one has")
-                    .with_hint(rejoin)
-            }
-            Some("member_waits") if is_alone => conflict(format!(
-                "this cluster runs on other machines, and the metadata server here {said} on one of them"
+            // No other machine can have joined.
+            Some("member_waits") if self.manifest.host == LOOPBACK => return Err(self.metadata_is_damaged()),
+            Some("member_waits") => conflict(format!("the metadata server has no metadata, and {said}")).with_hint(format!(
+                "if other machines run this cluster, give that command on one of them. \
+                 If none has joined, stop this server and {}",
+                self.metadata_is_damaged().hint.unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
             )),
+            Some("member_outlived") => conflict("this cluster also runs on other machines, and each side may have files that the other lacks")
+                .with_hint(format!(
+                    "to keep the metadata here, stop those machines. To keep theirs, stop this server and keep its folders. Then run \
+                     `dfsctl cluster token create HOST --replaces {}` there, and the printed `dfsctl join` here",
+                    self.manifest.machine
+                )),
             _ => return Ok(false),
         };
         self.report::<()>("leader", Err(error));
         Ok(true)
+    }
+
+    fn metadata_is_damaged(&self) -> CliError {
+        let way_back = match self.newest_backup(|_| true) {
+            Some((backup, folder)) => self.way_to_backup(&backup, &folder),
+            None => {
+                let renames =
+                    self.member_folders().iter().map(|member| set_aside(member)).collect::<Vec<_>>();
+                format!(
+                    "restore a backup, because no disk has one:\n\n  {}\n  {} --restore BACKUP",
+                    renames.join("\n  "),
+                    self.command()
+                )
+            }
+        };
+        conflict("the only metadata server has set its data aside; its own message above says why")
+            .with_hint(way_back)
     }
 }
 

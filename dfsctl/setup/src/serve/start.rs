@@ -29,7 +29,7 @@ const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
 const NO_KEY_PAIR: &str = "# No S3 credentials are stored here: `dfsctl s3key create` makes some.\n";
 
 /// Polls often at first, and less so the longer it takes.
-pub(super) struct Poll(Instant);
+pub(super) struct Poll(pub Instant);
 
 impl Poll {
     pub fn begin() -> Self {
@@ -136,7 +136,9 @@ impl Instance {
                 Ok(self.report(what, Err(error.with_hint(hint))))
             }
             Err(error) if matches!(error.reason(), "rollback_suspected" | "member_ahead") => {
-                let hint = format!("a change of {what} takes effect at the first start after the recovery has opened");
+                let hint = format!(
+                    "a change of {what} takes effect at the first start after the recovery has opened"
+                );
                 Ok(self.report(what, Err(error.with_hint(hint))))
             }
             outcome => outcome.map(Some),
@@ -206,7 +208,7 @@ impl Instance {
                 let address = own_address((self.listen_ip(), member.port).into()).to_string();
                 match transport::probe(&dialer, &address, &expect, "/ready").await {
                     Ok(got) if got.status == Some(200) => return Ok(()),
-                    Ok(got) => is_explained |= self.heed_other_machines(&got.body)?,
+                    Ok(got) => is_explained |= self.heed_lone_member(&got.body)?,
                     Err(_) => {}
                 }
             }

@@ -10,6 +10,7 @@ use dfs_proto::v1;
 use prost::Message;
 
 use super::rollback_guard::RollbackGuard;
+use super::unknown_members::UnknownMembers;
 use crate::storage::files;
 
 const FILE: &str = "rollback";
@@ -19,6 +20,7 @@ const FILE: &str = "rollback";
 pub struct Evidence {
     known: Arc<Mutex<v1::RollbackEvidence>>,
     writing: Arc<Mutex<()>>,
+    pub unknown_members: UnknownMembers,
 }
 
 impl Evidence {
@@ -26,7 +28,11 @@ impl Evidence {
         let bytes = std::fs::read(dir.join(FILE)).unwrap_or_default();
         let known = v1::RollbackEvidence::decode(&bytes[..]).ok().filter(|known| known.raft_id == raft_id);
         let known = known.unwrap_or_else(|| v1::RollbackEvidence { raft_id, ..Default::default() });
-        Self { known: Arc::new(Mutex::new(known)), writing: Arc::default() }
+        Self {
+            known: Arc::new(Mutex::new(known)),
+            writing: Arc::default(),
+            unknown_members: UnknownMembers::open(dir),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, v1::RollbackEvidence> {

@@ -22,4 +22,5 @@ pub mod rollback_guard;
 pub mod rounds;
 pub mod stale_tail;
 pub mod stuck;
+pub mod unknown_members;
 pub mod wall_clocks;

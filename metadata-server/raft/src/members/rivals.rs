@@ -42,10 +42,7 @@ impl Rivals {
 
     pub fn called_by(&self, name: &str) {
         if self.callers().is_empty() {
-            tracing::error!(
-                caller = name,
-                "this cluster runs on other members with other metadata, so this server serves no call"
-            );
+            tracing::error!(caller = name, "this cluster also runs on other members, with other metadata");
         }
         self.lock().callers.insert(name.to_owned(), Instant::now());
     }

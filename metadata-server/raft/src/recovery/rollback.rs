@@ -19,6 +19,7 @@ use crate::consensus::Consensus;
 use crate::members::elections::is_majority;
 use crate::members::forks::{Greeting, OUTLIVED_RECOVERY, fork_with};
 use crate::members::rollback_guard::Extent;
+use crate::members::unknown_members::UnknownMembers;
 use crate::network::service::Local;
 
 /// In the leader's memory.
@@ -27,8 +28,6 @@ pub struct Suspicion {
     is_raised: bool,
     /// When the members were last asked.
     silent: Vec<String>,
-    /// Addresses by name, of members that only the lost history had.
-    unknown: BTreeMap<String, String>,
     /// Raft ids that the next group fences, although they are no members any more.
     pub(super) given_up: BTreeSet<u64>,
 }
@@ -107,8 +106,26 @@ impl Consensus {
     }
 
     /// Names servers that chunk servers know as members, and this group does not. While a rollback is suspected, they count as silent.
-    pub fn suspect_members(&self, unknown: BTreeMap<String, String>) {
-        self.inner.local.suspicion().unknown = unknown;
+    pub async fn suspect_members(&self, unknown: BTreeMap<String, String>) {
+        self.unknown_members().add(unknown).await;
+    }
+
+    /// An operator has accepted the loss of what these servers have, which were never members here.
+    pub async fn give_up_unknown(&self, names: Vec<String>) {
+        self.inner.local.suspicion().silent.retain(|silent| !names.contains(silent));
+        self.unknown_members().give_up(names).await;
+    }
+
+    fn unknown_members(&self) -> &UnknownMembers {
+        &self.inner.local.greeter.rollback_guard.evidence.unknown_members
+    }
+
+    /// Those that a suspected rollback waits for.
+    pub fn awaited_unknown(&self) -> Vec<String> {
+        let (mut names, former) =
+            (self.unknown_members().awaited(), self.former_members().unwrap_or_default());
+        names.retain(|name| !self.has_member(name) && !former.contains(name));
+        names
     }
 
     /// Servers that have been members, by name.
@@ -163,7 +180,7 @@ impl Consensus {
             silent.filter(|name| rollback.ahead.iter().all(|fork| fork.member != *name)).collect();
         // A member on the other side of a fork knows them, and the operator chooses between the sides.
         if rollback.ahead.is_empty() {
-            silent.extend(local.suspicion().unknown.keys().cloned());
+            silent.extend(self.awaited_unknown());
         }
         rollback.silent = silent.into_iter().collect();
         local.suspicion().silent.clone_from(&rollback.silent);
@@ -214,15 +231,17 @@ impl Consensus {
     /// `unavailable` if this member follows no leader because of a rollback.
     pub fn ensure_not_apart(&self) -> Result<(), DfsError> {
         let (local, forked) = (&self.inner.local, self.forked());
-        let (went_back, rivals) =
+        let (went_back, mut rivals) =
             (local.greeter.rollback_guard.evidence.went_back(), local.greeter.rivals.callers());
+        rivals.retain(|name| !self.unknown_members().is_given_up(name));
         if !rivals.is_empty() {
             let (own, others) = (&local.name, rivals.join(", "));
-            let why =
-                format!("{own} has older metadata than {others}, which go on with this cluster without it");
+            let why = format!(
+                "{own} went on from older metadata than {others} had, and this cluster still runs there"
+            );
             let way_out = format!(
-                "stop {own}, move its data directory aside, start it and add it with `dfsctl cluster members add` on their machines; \
-                 that drops what only {own} has. To keep its metadata instead, stop {others}"
+                "each side may have files that the other lacks. To keep the metadata of {own}, stop {others}. To keep theirs, stop \
+                 {own}, move its data directory aside, start it and add it with `dfsctl cluster members add` on their machines"
             );
             return Err(DfsError::new(ErrorCode::Unavailable, why)
                 .with_reason("member_outlived")
@@ -262,8 +281,8 @@ impl Consensus {
     /// Like [`Self::remove_member`], whatever the member has. It sets its data aside when this one has made a new group.
     pub async fn give_up_member(&self, name: &str, deadline: Instant) -> Result<(), DfsError> {
         let local = &self.inner.local;
-        if self.member(name).is_none() && local.suspicion().unknown.remove(name).is_some() {
-            local.suspicion().silent.retain(|silent| silent != name);
+        if self.awaited_unknown().iter().any(|unknown| unknown == name) {
+            self.give_up_unknown(vec![name.to_owned()]).await;
             return Ok(());
         }
         let member = self.member(name).filter(|_| self.ensure_no_rollback().is_err());

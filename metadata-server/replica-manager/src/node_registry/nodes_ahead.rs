@@ -28,6 +28,8 @@ pub struct LostHistory {
     pub marks: Vec<HistoryMark>,
     /// Some if no recovery accounts for the marks: an index that the lost history has reached.
     pub reached: Option<u64>,
+    /// The node has its first history here, and was only a guest of the others. So this one has lost nothing.
+    pub is_guest: bool,
     /// The members of those histories that the cluster did not know.
     pub members: Vec<RejoiningMember>,
 }
@@ -116,7 +118,8 @@ impl NodesAhead {
     }
 
     pub fn shows_rollback(&self) -> bool {
-        self.lock().ahead.values().any(|lost| lost.reached.is_some())
+        let evidence = self.lock();
+        evidence.ahead.values().any(|lost| lost.reached.is_some() && (!lost.is_guest || evidence.is_believed))
     }
 
     pub fn get(&self, node: &NodeId) -> Option<LostHistory> {
@@ -140,15 +143,18 @@ impl NodesAhead {
     }
 
     /// Some if at least half of the nodes that are not down show a rollback: an index that they have reached. `nodes` are all of the
-    /// cluster, each with whether it is down. One node decides only among two, and no minority chooses the index.
-    pub fn reached_by_most(&self, nodes: &[(NodeId, bool)]) -> Option<u64> {
+    /// cluster, each with whether it is down. One of several nodes never chooses the index. It decides only among two, and not while
+    /// a recovery is open, because a false mark would open one after the other.
+    pub fn reached_by_most(&self, nodes: &[(NodeId, bool)], is_recovery_open: bool) -> Option<u64> {
         let evidence = self.lock();
-        let reached_by = |node: &NodeId| evidence.ahead.get(node)?.reached;
+        let reached_by = |node: &NodeId| evidence.ahead.get(node).filter(|lost| !lost.is_guest)?.reached;
         let mut reached: Vec<u64> = nodes.iter().filter_map(|(node, _)| reached_by(node)).collect();
         reached.sort_unstable_by(|a, b| b.cmp(a));
         let voters = nodes.iter().filter(|(node, is_down)| !is_down || reached_by(node).is_some()).count();
-        let needed = voters.div_ceil(2).max(if nodes.len() > 2 { 2 } else { 1 });
-        reached.get(needed - 1).copied().or((evidence.is_believed && !reached.is_empty()).then_some(0))
+        let needed = voters.div_ceil(2).max(nodes.len().clamp(1, 2));
+        let is_believed = evidence.is_believed && evidence.ahead.values().any(|lost| lost.reached.is_some());
+        let is_one_of_two = nodes.len() == 2 && !reached.is_empty() && !is_recovery_open;
+        reached.get(needed - 1).copied().or((is_believed || is_one_of_two).then_some(0))
     }
 
     fn lock(&self) -> MutexGuard<'_, Evidence> {
@@ -166,7 +172,7 @@ mod tests {
 
     fn lost(index: u64) -> LostHistory {
         let marks = vec![HistoryMark { index, ..Default::default() }];
-        LostHistory { marks, reached: Some(index), members: vec![] }
+        LostHistory { marks, reached: Some(index), ..Default::default() }
     }
 
     #[test]
@@ -179,7 +185,7 @@ mod tests {
             (&[(500, false), (500, false), (0, false), (0, false)], Some(500)),
             (&[(500, false), (500, false), (0, false), (0, false), (0, false)], None),
             (&[(501, false), (500, false), (0, true), (0, true), (0, true)], Some(500)),
-            (&[(500, false), (0, false)], Some(500)),
+            (&[(u64::MAX, false), (0, false)], Some(0)),
             (&[(500, false)], Some(500)),
         ] {
             let ahead = NodesAhead::default();
@@ -189,11 +195,11 @@ mod tests {
                     .registers(&node(number), if *index > 0 { lost(*index) } else { LostHistory::default() });
                 all.push((node(number), *is_down));
             }
-            assert_eq!(ahead.reached_by_most(&all), reached, "{nodes:?}");
+            assert_eq!(ahead.reached_by_most(&all, false), reached, "{nodes:?}");
             ahead.believe_any();
-            assert_eq!(ahead.reached_by_most(&all), reached.or(Some(0)), "{nodes:?}");
+            assert_eq!(ahead.reached_by_most(&all, false), reached.or(Some(0)), "{nodes:?}");
         }
-        assert_eq!(NodesAhead::default().reached_by_most(&[]), None);
+        assert_eq!(NodesAhead::default().reached_by_most(&[], false), None);
     }
 
     #[test]

@@ -170,7 +170,9 @@ impl Inventory {
         let was_held = registry.holds_absence(node, walk.incarnation);
         walk.stage = Stage::Striking { left: 0 };
         let Some(mut absence) = registry.inventoried(node, walk.incarnation, listed, absent) else { return };
-        if walk.unclaimed.is_some() {
+        let is_open =
+            || matches!(self.manager.view().and_then(|view| query::open_recovery(&view)), Ok(Some(_)));
+        if walk.unclaimed.is_some() && is_open() {
             // The state is older than the disks, so it lists chunks that were purged since. To strike them off hurts
             // nothing: while a recovery is open no copy is deleted, and one that turns up again is listed again.
             absence = registry.confirm_loss(node).unwrap_or(absence);

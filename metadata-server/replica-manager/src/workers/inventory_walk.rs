@@ -272,8 +272,8 @@ fn hold_back_orphans(
     let (mut sum, floor) = (Unclaimed::default(), query::clock(view)?.epoch_floor);
     for entry in answer.entries.iter().take(PAGE) {
         let key = read(entry)?.key;
-        // No recovery has raised the floor above the epochs of the other history, and time will.
-        let is_young = !is_open && entry.epoch >= floor && compared.next.is_none_or(|last| key <= last);
+        // The floor may still be below the epochs of the other history, and will pass them.
+        let is_young = is_ahead && entry.epoch >= floor && compared.next.is_none_or(|last| key <= last);
         if orphans.binary_search(&key).is_ok() || (is_young && query::chunk(view, key)?.is_none()) {
             sum.add(Unclaimed { copies: 1, bytes: entry.sealed_length });
         }

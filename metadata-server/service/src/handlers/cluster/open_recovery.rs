@@ -30,19 +30,26 @@ impl Session {
         if open.is_none() && request.position == 0 && request.told.is_some() {
             // These nodes have missed the end of a recovery. For the others one must open first.
             self.parts().consensus.ensure_no_rollback()?;
-            self.replicas().give_up_histories(&self.local()?, |node| is_told(node) && !node.went_back)?;
+            self.give_up_histories(|node| is_told(node) && !node.went_back).await?;
             tracing::warn!(nodes = ?request.told, "an operator gave up the chunks that these nodes kept");
             return Ok(v1::CommitPosition { position });
         }
         let kind = Kind::EndRecovery(v1::EndRecovery { position: request.position });
         let result = self.propose(&request.mutation, kind).await?;
         if ends_open {
-            self.replicas().give_up_histories(&self.local()?, is_told)?;
+            self.give_up_histories(is_told).await?;
             tracing::warn!(
                 "an operator ended the recovery: from now on, chunks that no file refers to are deleted"
             );
         }
         Ok(v1::CommitPosition { position: result.position })
+    }
+
+    async fn give_up_histories(&self, is_told: impl Fn(&v1::NodeAhead) -> bool) -> Result<(), DfsError> {
+        let members = self.replicas().unknown_members().into_keys().collect();
+        self.replicas().give_up_histories(&self.local()?, is_told)?;
+        self.parts().consensus.give_up_unknown(members).await;
+        Ok(())
     }
 
     /// A member that joined after the older state is in no list here, but the chunk servers know it.

@@ -39,13 +39,17 @@ impl Operations {
         if !self.parts.replicas.ahead.shows_rollback() && consensus.ensure_no_rollback().is_ok() {
             return Ok(None);
         }
-        let view = consensus.read(deadline()).await?;
-        let (reached, is_pending) =
-            (self.replicas().reached_by_most_nodes(&view)?, self.has_pending_rollback(&view)?);
+        let (reached, is_pending, level) = {
+            let view = consensus.read(deadline()).await?;
+            let level = query::cluster(&view)?.map_or(0, |row| row.feature_level);
+            (self.replicas().reached_by_most_nodes(&view)?, self.has_pending_rollback(&view)?, level)
+        };
         let is_suspected = is_pending || reached.is_some() || !consensus.forked().is_empty();
-        consensus.suspect_members(self.replicas().unknown_members());
+        if is_suspected {
+            consensus.suspect_members(self.replicas().unknown_members()).await;
+        }
         consensus.suspect_rollback(is_suspected);
-        if is_suspected && !is_pending && cluster_row(&view)?.feature_level >= RECOVERY_LEVEL {
+        if is_suspected && !is_pending && level >= RECOVERY_LEVEL {
             self.propose_as_cluster(Kind::BeginRecovery(v1::BeginRecovery::default()), deadline()).await?;
         }
         Ok(is_suspected.then_some(reached.unwrap_or(0)))
