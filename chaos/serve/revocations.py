@@ -234,6 +234,8 @@ def newer_is_kept():
     assert "withdrawn publications work again" in said, said
     until("the log to refuse it", lambda: reads(as_key("spared", f"cat {FILE}")))
     assert len(dfsctl("ls dfs://files/").stdout.splitlines()) == 6
+    # This user owns a bucket in the newer state.
+    until("the owner to be disabled", lambda: dfsctl_json("user show removed", code=None).get("disabled"), pause=0.5)
     stays_gone(server, access)
 
 
