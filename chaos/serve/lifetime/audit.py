@@ -38,7 +38,7 @@ def must_have(world: World, files: set[File], state: str) -> None:
 
 
 def must_name_exactly_the_lost(world: World) -> None:
-    """A listed file is readable, or fsck names it. If fsck names its present version, it is not readable."""
+    """The operator has tried those that fsck names."""
     listed = listing(world)
     named = {key for key, _ in lost_versions(world)}
     if hidden := unreadable(world, {file for file in listed if file.key not in named}) & listing(world):

@@ -126,6 +126,10 @@ class Bays:
             run("umount", "-l", self.path(bay))
         self.pulled.add(bay)
 
+    def free(self) -> bool:
+        """Whether a disk was full."""
+        return any([disk.free() for disk in self.disks.values()])
+
     def exchange(self, bay: str, disk: Disk) -> Disk:
         """Returns the former disk."""
         self.pull(bay)

@@ -11,7 +11,8 @@ from collections.abc import Callable
 from contextlib import nullcontext
 from pathlib import Path
 
-from .journal import DeadEnd, attempt, note, one_line, within
+from .disks import Disk
+from .journal import BrokenPromise, DeadEnd, attempt, note, one_line, within
 from .model import SYNCED
 from .server import BUCKET
 from .world import Json, World
@@ -23,6 +24,7 @@ HESITATION, REPETITION = 2, 6
 MAX_COMMANDS = 30
 # Commands that go on from other metadata than that which has taken the latest writes.
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
+ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
 
 
 class NewerBackup(Exception):
@@ -48,7 +50,8 @@ class Operator:
 
     def forget(self) -> None:
         """The trouble is over."""
-        self.has_lost_a_disk = False
+        # Those that stand in for a dead one, were put back, or are damaged.
+        self.unsound_disks: list[Disk] = []
         self.has_changed_history = False
         # What the programs said of the cost of such changes.
         self.told = ""
@@ -57,10 +60,12 @@ class Operator:
         self.due: dict[str, float] = {}
 
     def run(self, line: str) -> tuple[int, str]:
+        done = attempt("sh", "-c", line)
+        if ONLY_SHOWS.search(line):
+            return done.returncode, done.stdout + done.stderr
         self.commands += 1
         if self.commands > MAX_COMMANDS:
             raise DeadEnd(f"the advice goes in a circle, with `{line}`")
-        done = attempt("sh", "-c", line)
         note(f"operator: {line.replace(f'{Path.cwd()}/', '')} -> {done.returncode}")
         if done.returncode == 0 and any(word in line for word in CHANGES_OF_HISTORY):
             self.has_changed_history = True
@@ -111,10 +116,11 @@ class Operator:
         if self.mount_disks():
             return
         _, said = self.run("dfsctl cluster recover")
-        if (advice := re.search(r"dfsctl cluster recover --lost [\w,-]+", said)) and self.holds("disk_lost"):
+        advice = re.search(r"dfsctl cluster recover --lost ([\w,-]+)", said)
+        if advice and self.holds("disk_lost", advice[1].split(",")):
             self.told += said
             self.run(advice[0])
-        elif "or restore a backup" in said and self.holds("disk_lost") and (backup := self.newest_backup()):
+        elif "or restore a backup" in said and self.holds("disk_lost", []) and (backup := self.newest_backup()):
             self.world.server.stop()
             self.restore(backup)
             self.world.server.start(*self.world.bays.paths(), *self.world.options)
@@ -192,6 +198,8 @@ class Operator:
             for problem in problems or []:
                 if self.is_time_for(problem["code"] + str([step["targets"] for step in problem["steps"]])):
                     self.take_steps(problem)
+                    if codes == ["chunks_unreadable"]:
+                        self.delete_lost_files()
                     break
             time.sleep(0.4)
 
@@ -199,7 +207,8 @@ class Operator:
         for step in finding["steps"]:
             if step["action"] in ("start_server", "mount_disk") and self.mount_disks():
                 return
-            if not self.holds(step["condition"]):
+            subjects = step["targets"] or [name for other in finding["steps"] for name in other["targets"]]
+            if not self.holds(step["condition"], subjects):
                 continue
             if step["action"] in ("recover", "give_up_member"):
                 self.told += finding["message"]
@@ -225,41 +234,58 @@ class Operator:
                 self.run(line)
 
     def free_space(self, said: str) -> bool:
-        if not re.search("space|add_disk", said) or not any([disk.free() for disk in self.world.bays.disks.values()]):
+        if not re.search("space|free at|add_disk", said) or not self.world.bays.free():
             return False
         note("operator: frees space")
         return True
 
-    def holds(self, condition: str | None) -> bool:
+    def holds(self, condition: str | None, servers: list[str]) -> bool:
         are_all_mounted = not self.world.bays.pulled
         match condition:
             case None | "" | "own_server":
                 return True
             case "disk_lost" | "disk_failing" | "loss_accepted":
+                sound = [holder for holder in self.world.holders() if holder not in self.unsound_disks]
+                if any(name in holder.servers() for holder in sound for name in servers):
+                    return False
                 # A server that is merely slow to start gets its time.
-                return are_all_mounted and self.has_lost_a_disk and self.has_waited()
+                return are_all_mounted and bool(self.unsound_disks) and self.has_waited()
             case "right_disk":
                 return are_all_mounted
             case "nothing_newer":
                 if self.knows_newer_backup():
                     raise NewerBackup
-                return not self.mount_disks()
+                return not self.mount_disks() and not self.heeds_warning()
         return False
+
+    def heeds_warning(self) -> bool:
+        """`serve` may have named a backup with the files that they miss."""
+        world = self.world
+        _, warning, way = world.server.said().partition("To keep them, stop this server")
+        if not warning or not world.ledger.owed - (world.client.listing() or frozenset()):
+            return False
+        world.server.stop()
+        self.follow(command_lines(way))
+        return True
 
     def has_waited(self) -> bool:
         """The first call starts the wait."""
         return time.monotonic() >= self.due.setdefault("trouble", time.monotonic()) + 2 * HESITATION
 
     def delete_lost_files(self) -> None:
-        """They never delete a file that the model says can be had."""
+        """Those that fsck names, so that the life can go on. Never one that is owed."""
         world = self.world
-        owed, listed = {file.key for file in world.ledger.owed}, world.client.listing() or frozenset()
-        for key, version in lost_versions(world):
-            is_current = world.ask(f"stat dfs://{BUCKET}/{key}").get("version") == version
-            if is_current and key in owed:
-                continue
-            if key.startswith(SYNCED):
-                world.watcher.release({file for file in {*listed, *world.watcher.local()} if file.key == key})
+        listed = {file.key: file for file in world.client.listing() or ()}
+        for key, version in sorted(lost_versions(world)):
+            if key in listed and world.ask(f"stat dfs://{BUCKET}/{key}").get("version") == version:
+                if world.client.reads(listed[key]):
+                    if (key, version) in lost_versions(world) and len(world.ask("cluster check")["problems"]) == 1:
+                        raise BrokenPromise(f"fsck names {key} as lost, and it can be read")
+                    continue
+                if listed[key] in world.ledger.owed:
+                    continue
+                if key.startswith(SYNCED):
+                    world.watcher.release({file for file in {listed[key], *world.watcher.local()} if file.key == key})
             self.commands -= 1
             self.run(f"dfsctl rm --version {version} dfs://{BUCKET}/{key}")
 

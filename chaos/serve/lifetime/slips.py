@@ -68,7 +68,7 @@ def halt(world: World) -> None:
 
 def lose(incident: Incident, bay: str, successor: Disk) -> None:
     incident.world.bays.exchange(bay, successor).destroy()
-    incident.operator.has_lost_a_disk = True
+    incident.operator.unsound_disks.append(successor)
 
 
 def copy_disks(world: World) -> None:
@@ -197,7 +197,8 @@ def flip_byte(incident: Incident) -> None:
     part = world.slips.choice(["chunks", "member", "backup", "settings"][: 4 if disks(world) > 1 else 2])
     if where := world.bays.disks[bay].flip_byte(part, world.details):
         note(f"flip {where} on {bay}")
-        incident.operator.has_lost_a_disk, incident.goes_back = True, part == "member"
+        incident.operator.unsound_disks.append(world.bays.disks[bay])
+        incident.goes_back = part == "member"
 
 
 @slip(lambda world: (2 + (disks(world) == 2)) * (not world.peers))
@@ -279,7 +280,7 @@ def restore_on_new_disks(incident: Incident, backup: Backup) -> None:
     world.copies.clear()
     shutil.rmtree(os.environ["HOME"], ignore_errors=True)
     world.options = ["--kit", str(shutil.copytree(backup.kit, Path(f"kit-{time.monotonic_ns()}").absolute()))]
-    incident.operator.has_lost_a_disk = True
+    incident.operator.unsound_disks += world.bays.disks.values()
     if not world.peers:
         incident.goes_back, incident.restored = True, backup
         return incident.operator.restore(backup.source)

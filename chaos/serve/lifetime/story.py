@@ -149,11 +149,11 @@ class Life:
 
     def check(self, incident: Incident) -> None:
         world, ledger, operator = self.world, self.world.ledger, self.operator
-        if any([disk.free() for disk in world.bays.disks.values()]):
+        if world.bays.free():
             note("the filler is deleted")
-        if operator.has_lost_a_disk:
+        if operator.unsound_disks:
             world.ask("cluster fsck --verify")
-        if incident.goes_back or operator.has_lost_a_disk or ledger.owed - audit.listing(world):
+        if incident.goes_back or operator.unsound_disks or ledger.owed - audit.listing(world):
             # A finding may be late.
             self.let_time_pass(COLLECTION_SECONDS if ledger.owed - audit.listing(world) else 1)
             try:
