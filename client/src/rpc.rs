@@ -343,6 +343,10 @@ impl Rpc {
                             continue;
                         }
                         Err(Verdict::Final(error)) => return (Err(error), ambiguous),
+                        // Every member would say the same, and the reader must learn of it before it acts on a listing.
+                        Err(Verdict::NotRun(error)) if request.name() == "ListChanges" && crate::watch::is_suspended(&error) => {
+                            return (Err(error), ambiguous);
+                        }
                         Err(Verdict::NotRun(error)) => error,
                         Err(Verdict::Ambiguous(error)) => {
                             ambiguous = true;

@@ -5,7 +5,8 @@ mod hints;
 use std::time::Duration;
 
 use dfs_proto::v1;
-use tokio::time::{Instant, timeout_at};
+use dfs_types::DfsError;
+use tokio::time::{Instant, sleep, timeout_at};
 
 pub(crate) use self::hints::ChangeHints;
 use self::hints::Subscription;
@@ -13,6 +14,8 @@ use crate::{Client, Result};
 
 /// A watcher reads at least this often. So it outlasts a lost hint, and notices that its rights have ended.
 const POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// Before a read fails for a suspected rollback, so that a caller which retries at once does not spin.
+const SUSPENDED_PAUSE: Duration = Duration::from_secs(1);
 
 /// The changes below a prefix, in order, each once and without a gap. It has no buffer: a slow caller only falls behind.
 pub struct Watcher {
@@ -21,6 +24,7 @@ pub struct Watcher {
     subscription: Option<Subscription>,
     /// None: the next read is due now.
     idle_until: Option<Instant>,
+    accepts_rollback: bool,
 }
 
 impl Client {
@@ -33,7 +37,13 @@ impl Client {
             after,
             ..Default::default()
         };
-        Watcher { client: self.clone(), request, subscription: None, idle_until: None }
+        Watcher {
+            client: self.clone(),
+            request,
+            subscription: None,
+            idle_until: None,
+            accepts_rollback: false,
+        }
     }
 }
 
@@ -50,6 +60,14 @@ impl Watcher {
     #[must_use]
     pub fn with_history(mut self, history: Option<v1::HistoryMark>) -> Self {
         self.request.history = history;
+        self
+    }
+
+    /// A cluster that went back in time refuses the changes of a client that has seen a later position. With this, a page from
+    /// such a cluster lifts that guard for the whole client. It is for callers that can write again whatever a cluster loses.
+    #[must_use]
+    pub fn accepting_rollback(mut self) -> Self {
+        self.accepts_rollback = true;
         self
     }
 
@@ -72,9 +90,9 @@ impl Watcher {
     /// if it is canceled or fails: the next call goes on from the same cursor.
     ///
     /// # Errors
-    /// `cursor_expired`: changes are missing, so watch from now on and list again. With the reason `rollback_suspected`, no feed
-    /// is served until an operator has acted. `bucket_not_found` or `permission_denied`:
-    /// the caller may not list the prefix any more.
+    /// `cursor_expired`: changes are missing, so watch from now on and list again. `unavailable` with the reason
+    /// `rollback_suspected`: no feed is served until that is resolved. `bucket_not_found` or `permission_denied`: the caller may
+    /// not list the prefix any more.
     pub async fn next(&mut self) -> Result<v1::ListChangesResponse> {
         self.wait().await;
         self.read().await
@@ -98,9 +116,13 @@ impl Watcher {
         self.idle_until = None;
         let rpc = &self.client.inner.rpc;
         let seen = rpc.servers.seen();
-        let page = self.client.ask(self.request.clone()).await?;
+        let page = self.client.ask(self.request.clone()).await;
+        if page.as_ref().is_err_and(is_suspended) {
+            sleep(SUSPENDED_PAUSE).await;
+        }
+        let page = page?;
         // The read is linearizable.
-        if page.position < seen {
+        if self.accepts_rollback && page.position < seen {
             rpc.servers.went_back_to(page.position);
             rpc.hints.forget_positions();
         }
@@ -114,4 +136,9 @@ impl Watcher {
         }
         Ok(page)
     }
+}
+
+/// The cluster serves no feed, because it suspects a rollback.
+pub(crate) fn is_suspended(error: &DfsError) -> bool {
+    error.reason() == "rollback_suspected"
 }

@@ -19,9 +19,14 @@ pub(super) async fn follow(State(web): State<Web>, request: Request) -> Answer {
     let bucket = bucket(&head).ok_or_else(|| Fault::malformed("the path cannot be decoded"))?;
     let [prefix, after, history] = query(&head, ["prefix", "after", "history"])?;
     let history = history.map(|history| history.parse()).transpose();
-    let history = history.map_err(|_| Fault::malformed("`history` takes the history of a message"))?;
-    let watcher =
-        client.watch(&bucket, &prefix.unwrap_or_default(), cursor(&head, after)?).with_history(history);
+    let mut history = history.map_err(|_| Fault::malformed("`history` takes the history of a message"))?;
+    let (prefix, cursor) = (prefix.unwrap_or_default(), cursor(&head, after)?);
+    // The URL keeps the history of the first connection, which the cluster forgets in time.
+    if history.is_some() && last_event_id(&head).is_some() {
+        let checked = client.watch(&bucket, &prefix, None).with_history(history).read().await;
+        history = history.filter(|_| !checked.is_err_and(|error| error.reason() == "history_unknown"));
+    }
+    let watcher = client.watch(&bucket, &prefix, cursor).with_history(history);
     let handshake = Handshake::of(&mut head)?;
     let pages = web.gateway.watchers.follow(user, watcher, WATCHER_HEARTBEAT).await?;
     let messages = pages.flat_map(move |page| stream::iter(messages(&bucket, page)));
@@ -43,13 +48,16 @@ pub(super) fn bucket(head: &Parts) -> Option<String> {
 
 /// A client that connects again repeats its URL, so the header counts first.
 fn cursor(head: &Parts, after: Option<String>) -> Result<Option<u64>, Fault> {
-    let resumed = head.headers.get("last-event-id").filter(|id| !id.is_empty()).map(crate::signed::text);
-    let cursor = resumed.or(after).map(|cursor| cursor.trim().parse()).transpose();
+    let cursor = last_event_id(head).or(after).map(|cursor| cursor.trim().parse()).transpose();
     cursor.map_err(|_| {
         Fault::malformed(
             "`after` and Last-Event-ID take the cursor of a message: leave them out to begin now",
         )
     })
+}
+
+fn last_event_id(head: &Parts) -> Option<String> {
+    head.headers.get("last-event-id").filter(|id| !id.is_empty()).map(crate::signed::text)
 }
 
 /// One for each command, with the cursor behind it.

@@ -23,12 +23,12 @@ pub(super) async fn lineage_of(consensus: &Consensus, view: &StateView) -> Vec<L
     }
 }
 
-/// No cursor is valid while it is open which history stays. Released clients take any other code for a server without feeds, or
-/// for an outage.
+/// No feed is served while it is open which history stays. To released clients it must look like an outage: they take
+/// `cursor_expired` for a final verdict on the cursor, and `failed_precondition` for a server without feeds.
 pub(super) fn ensure_not_suspected(consensus: &Consensus) -> Result<(), DfsError> {
     consensus.ensure_no_rollback().map_err(|_| {
         let why = "the metadata went back in time, so no change feed is served until that is resolved";
-        DfsError::new(ErrorCode::CursorExpired, why)
+        DfsError::new(ErrorCode::Unavailable, why)
             .with_reason("rollback_suspected")
             .with_remedy(": `dfsctl cluster check` shows the way out", [Step::new("check_cluster", &[])])
     })
