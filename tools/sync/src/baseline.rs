@@ -294,15 +294,10 @@ impl Baseline {
         }
     }
 
-    /// The keys of the entries that the cluster can have lost although it has the checkpoint's history.
-    pub fn unvouched(&self) -> Vec<String> {
+    /// The keys of the entries that were recorded after the checkpoint.
+    pub fn unvouched(&self) -> BTreeSet<String> {
         let state = self.state();
-        match state.checkpoint.as_ref().and_then(Checkpoint::mark) {
-            Some(_) => {
-                state.unvouched.iter().filter(|key| state.entries.contains_key(*key)).cloned().collect()
-            }
-            None => state.entries.keys().cloned().collect(),
-        }
+        state.unvouched.iter().filter(|key| state.entries.contains_key(*key)).cloned().collect()
     }
 
     /// Blocks until the changes are durable.

@@ -39,17 +39,18 @@ impl Transfers<'_> {
     ) -> Result<ClusterHistory, CliError> {
         let unsynced = || folder.files.keys().filter(|key| self.baseline.get(key).is_none());
         let mut why = None;
-        let (now, mut lost) = match self.position(self.baseline.mark()).await {
-            Ok(now) => {
-                let lost = self.lost_since_checkpoint(now.as_ref().and_then(|now| now.history)).await?;
-                (now, lost)
+        let (now, mut lost) = match self.position(self.baseline).await {
+            Ok(Some((now, mark))) => {
+                let lost = self.lost_since((self.baseline, mark), &now, |_| true).await?;
+                (Some(now), lost)
             }
+            Ok(None) => (None, BTreeSet::new()),
             Err(error) if is_suspected(&error) && self.direction == Direction::Download => {
                 return Ok(ClusterHistory::Suspected(error));
             }
             Err(gap) if is_gap(&gap) => {
                 why = cause(&gap);
-                let now = self.position(None).await?;
+                let now = Some(self.read_feed(None, None).await?);
                 let mut lost = self.outdated(|key| listed.get(key).copied()).await?;
                 // Another command may have stored these.
                 lost.extend(unsynced().filter(|key| !key.contains(CONFLICT_MARK)).cloned());
@@ -59,8 +60,12 @@ impl Transfers<'_> {
             Err(error) => return Err(error),
         };
         let watched = Baseline::load(watch_file, self.local, Arc::clone(reporter), true, true);
-        if watched.mark().is_some() {
-            match self.position(watched.mark()).await {
+        if watched.checkpoint().is_some() {
+            let only_watched = |key: &str| folder.files.contains_key(key) && self.baseline.get(key).is_none();
+            match self.position(&watched).await {
+                Ok(Some((now, mark))) => {
+                    lost.extend(self.lost_since((&watched, mark), &now, only_watched).await?)
+                }
                 Err(gap) if is_gap(&gap) => {
                     lost.extend(unsynced().filter(|key| watched.get(key).is_some()).cloned())
                 }
@@ -80,21 +85,20 @@ impl Transfers<'_> {
     /// # Errors
     /// If the cluster went back in time meanwhile.
     pub async fn vouch_for_transfers(&self) -> Result<(), CliError> {
-        let Some(mark) = self.baseline.mark() else { return Ok(()) };
-        if self.dry_run || self.baseline.unvouched().is_empty() {
+        if self.dry_run || self.baseline.mark().is_none() || self.baseline.unvouched().is_empty() {
             return Ok(());
         }
         let went_back = |why: &str| {
             CliError::failed(format!("{why} during the sync")).with_hint("run the same command again")
         };
-        let now = match self.position(Some(mark)).await {
+        let (now, mark) = match self.position(self.baseline).await {
             Ok(Some(now)) => now,
             Err(error) if is_suspected(&error) => return Err(error),
             Err(gap) if is_gap(&gap) => return Err(went_back(cause(&gap).unwrap_or(UNPROVEN))),
             // The next run proves them.
             Ok(None) | Err(_) => return Ok(()),
         };
-        match self.lost_since_checkpoint(now.history).await {
+        match self.lost_since((self.baseline, mark), &now, |_| true).await {
             Ok(lost) if lost.is_empty() => self.set_checkpoint(&now),
             Ok(_) => return Err(went_back(UNPROVEN)),
             Err(_) => {}
@@ -109,10 +113,18 @@ impl Transfers<'_> {
     }
 
     /// None: the cluster has no feed, or none for this user. Without a cursor, it does not matter how much the feed has trimmed.
-    async fn position(&self, seen: Option<HistoryMark>) -> Result<Option<ListChangesResponse>, CliError> {
+    async fn position(
+        &self,
+        baseline: &Baseline,
+    ) -> Result<Option<(ListChangesResponse, Option<HistoryMark>)>, CliError> {
         use ErrorCode::{FailedPrecondition, PermissionDenied, Unimplemented};
-        match self.read_feed(None, seen).await {
-            Ok(page) => Ok(Some(page)),
+        match self.read_feed_of(baseline, None).await {
+            Ok(read) => Ok(Some(read)),
+            // As for a write: to run it again does not help.
+            Err(mut error) if error.reason() == "rollback_suspected" => {
+                error.code = FailedPrecondition;
+                Err(error.into())
+            }
             Err(error) if matches!(error.code, FailedPrecondition | PermissionDenied | Unimplemented) => {
                 Ok(None)
             }

@@ -109,10 +109,11 @@ impl SyncSession<'_> {
         let Some(last) = self.baseline.checkpoint() else { return Ok(()) };
         // In this order, the old cursor vouches for the new one.
         let now = self.transfers.read_feed(None, None).await?;
-        if hex(&self.transfers.read_feed(Some(last.cursor), last.mark()).await?.bucket_id) != last.bucket_id {
+        let (page, mark) = self.transfers.read_feed_of(&self.baseline, Some(last.cursor)).await?;
+        if hex(&page.bucket_id) != last.bucket_id {
             return Err(DfsError::new(ErrorCode::CursorExpired, "the bucket was made again").into());
         }
-        let lost = self.transfers.lost_since_checkpoint(now.history).await?;
+        let lost = self.transfers.lost_since((&self.baseline, mark), &now, |_| true).await?;
         if !lost.is_empty() {
             self.warn_of_rollback(UNPROVEN, lost.len());
             self.baseline.retain(|key, _| !lost.contains(key));
