@@ -132,6 +132,9 @@ def old_disk_returns_after_a_restore():
     server = serve("a", "b")
     until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
     dfsctl("cluster end-recovery")
+    # The restored metadata has chunks on the disk that was in use last.
+    assert "node replace main-disk1" in until("a finding", lambda: (findings() or {}).get("node_waits"))["remedy"]
+    dfsctl("node replace main-disk1")
     healthy()
     ledger.verify()
     server.stop()
@@ -166,7 +169,7 @@ def grown_and_put_back(*folders):
     yield ledger
     server = serve(*folders)
     until("three members", lambda: len(voters()) == 3)
-    assert not dfsctl_json("cluster status")["recovery"]
+    dfsctl("cluster end-recovery")
     time.sleep(COLLECTION_SECONDS)
     ledger.verify()
     server.stop()
@@ -186,7 +189,7 @@ def and_the_other_members_are_away():
         server.stop()
 
 
-def restore_beside_healthy_machines():
+def put_back_or_restored_beside_healthy_machines():
     make_network()
     fresh("a")
     host = ("--host", f"main={HOST}")
@@ -194,6 +197,9 @@ def restore_beside_healthy_machines():
     put(ledger, 2)
     dfsctl("cluster backup before-growth")
     copy("a/metadata/recovery-kit", "kit")
+    server.stop()
+    copy("a", "a.old")
+    server = serve("a", *host)
     peers = [Peer("second", 2), Peer("third", 3)]
     dfsctl("cluster approve", *[peer.begin_join() for peer in peers])
     for peer in peers:
@@ -214,6 +220,16 @@ def restore_beside_healthy_machines():
             dfsctl(f"--config peers.toml get --force dfs://{BUCKET}/{key} file")
         assert not dfsctl_json("--config peers.toml cluster status")["recovery"]
 
+    copy("a.old", "a")
+    server = Server("a", *host).says("went back in time")
+    command = until("the way back", lambda: re.search(r"`dfsctl (cluster members add [^`]*)`", server.log.read_text()))[1]
+    until("the member to be added", lambda: dfsctl(f"--config peers.toml {command}", code=None).returncode == 0)
+    server.says("Ready.")
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    peers_work()
+    server.process.terminate()
+    server.process.wait(60)
+
     restore = "--restore before-growth --kit kit"
     assert "still runs on other machines" in dfsctl(f"serve x {restore}", *host, code=4, timeout=90).stderr
     peers_work()
@@ -226,7 +242,7 @@ def restore_beside_healthy_machines():
         peer.renew()
         assert "10.82.0.3" in run(*peer.enter, "cat", "/etc/dfs/gateway.toml", text=True)
     refused = dfsctl("--config y/metadata/dfsctl.toml --timeout 3 cluster end-recovery", code=None)
-    assert refused.returncode and "has older metadata than" in refused.stderr, refused
+    assert refused.returncode and "went on from older metadata than" in refused.stderr, refused
     peers_work()
 
 
@@ -236,5 +252,5 @@ run_cases(
     only_one_of_four_disks_is_newer,
     first_member_back_to_when_it_was_alone,
     and_the_other_members_are_away,
-    restore_beside_healthy_machines,
+    put_back_or_restored_beside_healthy_machines,
 )

@@ -63,7 +63,7 @@ impl Left {
 
 pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliError> {
     args.lost = args.lost.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
-    let client = context.client().await?;
+    let client = with_listed_members(context.client().await?).await?;
     let best = most_advanced(&client, &args.lost).await?;
     if best.says.majority {
         let message = "a majority of the metadata servers answers: there is nothing to recover";
@@ -95,6 +95,21 @@ pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliErro
         "position": recovered.position,
     });
     context.output.result(&value, || done(&best, status.files))
+}
+
+/// A server that was removed takes healthy members for silent, because they refuse its certificate. So they are asked directly.
+async fn with_listed_members(client: Client) -> Result<Client, CliError> {
+    let (mut config, known) = (client.config().clone(), client.metadata_servers());
+    let surveys = client.surveys().await.into_iter().filter_map(|(_, says)| says.ok());
+    let (answering, listed): (BTreeSet<_>, Vec<_>) = surveys.map(|says| (says.name, says.members)).unzip();
+    let unasked = listed.into_iter().flatten().filter(|member| !answering.contains(&member.name));
+    let more: BTreeSet<_> =
+        unasked.map(|member| member.address).filter(|address| !known.contains(address)).collect();
+    if more.is_empty() {
+        return Ok(client);
+    }
+    config.members = known.into_iter().chain(more).collect();
+    Ok(Client::connect(config).await?)
 }
 
 /// Of the servers that answer, the one with the newest log.

@@ -4,10 +4,9 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dfs_client::{Client, v1};
+use dfs_client::{Client, DfsError, v1};
 use dfs_proto::history::Standing;
 use dfs_transfer::backup::{Backup, BackupFolder};
-use dfs_types::{Clock as _, SystemClock};
 
 use super::instance::Instance;
 use super::manifest::{MemberState, Phase};
@@ -195,7 +194,7 @@ impl Instance {
         }
     }
 
-    /// Acts on the `/ready` of the only member here, if it will not lead. Returns whether the operator was told why. An error ends the
+    /// Acts on the `/ready` of the only voter here, if it will not lead. Returns whether the operator was told why. An error ends the
     /// start or the restore.
     pub fn heed_lone_member(&mut self, ready: &str) -> Result<bool, CliError> {
         let body = serde_json::from_str(ready).unwrap_or_default();
@@ -217,7 +216,7 @@ impl Instance {
                 )));
             }
             // No other machine can have joined.
-            Some("member_waits") if self.manifest.host == LOOPBACK => return Err(self.metadata_is_damaged()),
+            Some("member_waits") if self.manifest.host == LOOPBACK && self.manifest.own_members().count() == 1 => return Err(self.metadata_is_damaged()),
             Some("member_waits") => conflict(format!("the metadata server has no metadata, and {said}")).with_hint(format!(
                 "if other machines run this cluster, give that command on one of them. \
                  If none has joined, stop this server and {}",
@@ -233,6 +232,16 @@ impl Instance {
         };
         self.report::<()>("leader", Err(error));
         Ok(true)
+    }
+
+    /// The cluster refuses the member on this disk, mostly because it keeps writes of a history of its own.
+    pub fn report_own_history(&mut self, number: u32, refusal: DfsError) {
+        let member = member_dir(&self.manifest.disks[&number].path);
+        let error = conflict(refusal.message).with_hint(format!(
+            "to set its data aside, stop this server, run `{}`, and start it again",
+            set_aside(&member)
+        ));
+        self.report::<()>(&format!("add {number}"), Err(error));
     }
 
     fn metadata_is_damaged(&self) -> CliError {
@@ -255,6 +264,10 @@ impl Instance {
 
 /// The command that renames a folder, to a name that nothing has.
 fn set_aside(folder: &Path) -> String {
-    let former = folder.with_extension(format!("former-{}", SystemClock::new().unix_millis()));
-    format!("mv {} {}", quoted(&folder.to_string_lossy()), quoted(&former.to_string_lossy()))
+    format!("mv {} {}", quoted(&folder.to_string_lossy()), quoted(&former_name(folder).to_string_lossy()))
+}
+
+pub(super) fn former_name(folder: &Path) -> PathBuf {
+    let name = |number: u32| folder.with_extension(format!("former-{number}"));
+    (1..u32::MAX).map(name).find(|path| !path.exists()).unwrap_or_default()
 }

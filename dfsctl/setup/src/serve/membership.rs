@@ -6,6 +6,8 @@ mod moves;
 use cluster_health::machines::machine_of;
 use dfs_client::{Client, ErrorCode, v1};
 
+use super::disk::Disk;
+use super::history::former_name;
 use super::instance::Instance;
 use super::manifest::{DiskRecord, MemberState};
 use crate::CliError;
@@ -55,18 +57,10 @@ impl Instance {
         {
             return false;
         }
+        // A disk that has turned up after a restore has the metadata from before it.
         let disk = &self.disks[&number];
-        if disk.has_member_data() {
-            // A disk that has turned up after a restore has the metadata from before it.
-            let former = format!("member.former-{}", self.manifest.generation);
-            if std::fs::rename(disk.pinned("member"), disk.pinned(&former)).is_err() {
-                return false;
-            }
-            self.output.warning(format!(
-                "{} had metadata that this server does not use: it is kept in {}",
-                disk.path.display(),
-                disk.file(&former).display()
-            ));
+        if disk.has_member_data() && self.set_member_aside(disk).is_err() {
+            return false;
         }
         self.manifest.add_member(number);
         // The key of a former member of this name may be revoked.
@@ -74,6 +68,18 @@ impl Instance {
             self.manifest.credentials.remove(&member.name);
         }
         true
+    }
+
+    pub fn set_member_aside(&self, disk: &Disk) -> Result<(), CliError> {
+        let former = former_name(&disk.pinned("member"));
+        std::fs::rename(disk.pinned("member"), &former)
+            .map_err(|error| CliError::io(format!("renaming {}", disk.file("member").display()), error))?;
+        self.output.warning(format!(
+            "{} had metadata that this server does not use: it is kept in {}",
+            disk.path.display(),
+            disk.file(&former.file_name().unwrap_or_default().to_string_lossy()).display()
+        ));
+        Ok(())
     }
 
     /// Returns whether nothing was left to do.
@@ -109,7 +115,13 @@ impl Instance {
             {
                 // Its disk may fail again and again. `dfsctl cluster check` asks the operator.
             } else if self.processes.contains_key(name) {
-                outcome = client.add_member(name, &address).await.and(outcome).map(|_| false);
+                match client.add_member(name, &address).await {
+                    Err(error) if error.code == ErrorCode::FailedPrecondition => {
+                        self.report_own_history(number, error)
+                    }
+                    added => outcome = added.and(outcome),
+                }
+                outcome = outcome.map(|_| false);
             }
             self.manifest.disks.entry(number).or_default().member = Some(member);
         }

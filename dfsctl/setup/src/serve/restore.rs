@@ -83,11 +83,25 @@ impl Instance {
             ))
             .with_hint("start without --restore, or see docs/operations/disaster-recovery.md"));
         }
-        if let Some(disk) = self.disks.values().find(|disk| disk.has_member_data()) {
+        let was_removed = |number: &u32| {
+            self.manifest.disks[number]
+                .member
+                .as_ref()
+                .is_some_and(|member| member.state == MemberState::Removed)
+        };
+        let (removed, in_use): (Vec<_>, Vec<_>) = self
+            .disks
+            .iter()
+            .filter(|(_, disk)| disk.has_member_data())
+            .partition(|(number, _)| was_removed(number));
+        if let Some((_, disk)) = in_use.first() {
             let message =
                 format!("nothing was restored, because {} has metadata", member_dir(&disk.path).display());
             return Err(conflict(message)
                 .with_hint("start without --restore. If it is damaged, rename that folder first"));
+        }
+        for (_, disk) in removed {
+            self.set_member_aside(disk)?;
         }
         let founding_key = pki::draw_admin_key().trim().to_owned();
         self.manifest.phase = Phase::Restoring { founding_key, position, needs_refill: false };

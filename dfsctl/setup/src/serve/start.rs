@@ -54,13 +54,26 @@ impl Instance {
     ) -> Result<(), CliError> {
         self.note = ServeNote::take();
         self.leave_note();
-        let client = loop {
+        // A member that went back in time leads for a moment, and then gives way to the others.
+        loop {
             self.await_leader().await?;
-            match self.admin_client().await {
-                Err(error) if error.exit == Exit::Unavailable => self.report::<()>("leader", Err(error)),
-                client => break client?,
-            };
-        };
+            match self.start_under_leader(pair.clone(), buckets.clone(), context).await {
+                Err(error) if error.exit == Exit::Unavailable && !self.has_served => {
+                    self.report::<()>("leader", Err(error));
+                    sleep(Duration::from_secs(1)).await;
+                }
+                outcome => return outcome,
+            }
+        }
+    }
+
+    async fn start_under_leader(
+        &mut self,
+        pair: Option<RootKey>,
+        buckets: FirstBuckets,
+        context: &Context,
+    ) -> Result<(), CliError> {
+        let client = self.admin_client().await?;
         let is_new = self.manifest.phase == Phase::Founding;
         let mut patience = PATIENCE;
         if !is_new {
@@ -208,8 +221,10 @@ impl Instance {
                 let address = own_address((self.listen_ip(), member.port).into()).to_string();
                 match transport::probe(&dialer, &address, &expect, "/ready").await {
                     Ok(got) if got.status == Some(200) => return Ok(()),
-                    Ok(got) => is_explained |= self.heed_lone_member(&got.body)?,
-                    Err(_) => {}
+                    Ok(got) if member.state == MemberState::Voter => {
+                        is_explained |= self.heed_lone_member(&got.body)?
+                    }
+                    _ => {}
                 }
             }
             self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;

@@ -303,7 +303,7 @@ impl Membership {
             ErrorCode::FailedPrecondition,
             format!(
                 "{name} has the data of another cluster, or went on without this one. If nobody needs that data, stop \
-                 {name}, empty its data directory, and start it again without initial members"
+                 {name}, move its data directory aside, and start it again without initial members"
             ),
         ))
     }
