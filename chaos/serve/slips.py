@@ -97,7 +97,7 @@ def damaged_label_of_the_only_disk():
     # As release 0.11 writes it, which leaves a copy of ours behind.
     file = Path("only/metadata/serve.json")
     label = json.loads(file.read_text())
-    del label["checksum"]
+    label.pop("checksum", None)
     label["manifest"]["generation"] = 1000
     file.write_text(json.dumps(label))
     server = serve("only")
@@ -111,6 +111,24 @@ def damaged_label_of_the_only_disk():
 
 def damaged_label_of_one_disk():
     survives(["left", "right"], [flipped_after(b'"machine": "'), flipped_after(b'"disk": '), lambda _: b""])
+
+
+def a_late_disk_with_a_newer_label():
+    serve("early", "late").stop()
+    file = Path("late/metadata/serve.json")
+    label = json.loads(file.read_text())
+    label.pop("checksum", None)
+    label["manifest"]["generation"] = 1000
+    file.write_text(json.dumps(label))
+    os.rename("late", "unplugged")
+    server = serve("early", "late")
+    os.rename("unplugged", "late")
+    said = until("the disk", lambda: re.search("late (is back|has newer settings)", server.log.read_text()))
+    assert said[1] == "has newer settings"
+    server.stop()
+    assert json.loads(file.read_text()) == label
+    serve("early", "late").stop()
+    assert json.loads(Path("early/metadata/serve.json").read_text())["manifest"]["generation"] >= 1000
 
 
 def what_a_nas_leaves():
@@ -149,6 +167,7 @@ run_cases(
     variables_as_people_save_them,
     damaged_label_of_the_only_disk,
     damaged_label_of_one_disk,
+    a_late_disk_with_a_newer_label,
     what_a_nas_leaves,
     stop_during_downloads,
 )

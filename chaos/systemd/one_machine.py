@@ -28,6 +28,7 @@ def serve(cluster):
     machine.run("systemctl stop dfs-serve")
     ended = machine.run("systemctl show -p Result -p NRestarts dfs-serve").stdout
     assert sorted(ended.split()) == ["NRestarts=0", "Result=success"], ended
+    machine.run("! test -e /run/dfs-serve.env")
 
     machine.power_off()
     machine.boot()

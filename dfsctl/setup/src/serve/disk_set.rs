@@ -94,6 +94,15 @@ impl Instance {
                 // It may be in the midst of being wiped.
                 return Err(conflict(format!("{shown} has lost its label: the next start writes it again")));
             }
+            // The next save would overwrite its label. Only a start chooses among labels.
+            if let Contents::Labelled(label) = &contents
+                && (label.manifest.generation > self.saved.generation
+                    || label.manifest.disks.len() > self.manifest.disks.len())
+            {
+                let message =
+                    format!("{shown} has newer settings than the other disks, which went back in time");
+                return Err(conflict(message).with_hint("restart `dfsctl serve`"));
+            }
             self.attach(number, self.lock_as(path, Some(number)).await?);
             self.output.note(format!("{shown} is back"));
             return Ok(());
