@@ -1,4 +1,4 @@
-"""The scenario serve-left-keys: a copy of the recovery kit outlives the first machine, and the keys on removed disks do not."""
+"""The scenario serve-left-keys: a copy of the kit outlives the first machine, and the keys on its disks do not."""
 
 import os
 import shutil
@@ -20,9 +20,7 @@ def reads(config):
 
 
 def run_commands(text):
-    for line in text.splitlines():
-        if line.strip().startswith(("dfsctl ", "mv ")):
-            run("sh", "-c", line)
+    run("sh", "-ec", "\n".join(line for line in text.splitlines() if line.startswith(("  dfsctl ", "  mv "))))
 
 
 def steal(disk):
@@ -79,8 +77,7 @@ def removed_machine():
         assert peers[0].host in Path(kit, "client/dfsctl.toml").read_text()
     until("the kit on the disk", lambda: peers[2].host in Path(f"first/metadata/{KIT}").read_text())
     stolen = steal("first")
-    os.environ["DFSCTL_CONFIG"] = str(Path(KIT).absolute())
-    said = dfsctl("machine remove main").stderr
+    said = dfsctl(f"--config {KIT} machine remove main").stderr
     assert stolen() == [False, True]
     server.says("this machine was removed")
     assert not reads("first/metadata/dfsctl.toml")

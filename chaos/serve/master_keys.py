@@ -1,4 +1,4 @@
-"""The scenario serve-master-keys: keys are added on the wrong disks and at the wrong times, and no restore fails for it."""
+"""The scenario serve-master-keys: keys are added on the wrong disks and at the wrong times, and restores work."""
 
 import os
 import shlex
@@ -68,6 +68,15 @@ def conflict_of_the_release():
     assert dfsctl_json("cluster backup drill")["ok"]
     server.stop()
     restore_without("c", "d", ledger)
+    assert other not in key_file("c").read_text()
+
+    server = serve("c", "d")
+    dfsctl("cluster end-recovery")
+    dfsctl("key add", key_file("d"))
+    dfsctl("key rotate")
+    until("a new backup", lambda: dfsctl("key prune", key_file("d")), tolerated=AssertionError)
+    assert key_file("d").read_text().splitlines() == keys("c")[-1:]
+    server.stop()
 
 
 def rotation_waits_for_every_disk():

@@ -1,4 +1,4 @@
-"""The scenario serve-wrong-clock: `dfsctl serve` starts with a wrong clock, which is then set. Its clients have the right one."""
+"""The scenario serve-wrong-clock: `dfsctl serve` starts with a wrong clock, which is then set."""
 
 import os
 import shutil

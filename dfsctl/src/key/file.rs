@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use chunk_format::keys::{Master, Masters, master_line, random_secret};
 use dfs_types::OsEntropy;
+use dfsctl_setup::pki::kit::SET_ASIDE;
 use zeroize::Zeroizing;
 
 use crate::{CliError, Exit, private_file, text_file};
@@ -69,6 +70,7 @@ pub(super) fn prune(file: &Path, generation: u32, key_id: &[u8]) -> Result<Vec<u
             .with_hint("copy the file of a metadata server that has it"));
     }
     let is_old = |line: &&str| {
+        let line = line.strip_prefix(SET_ASIDE).unwrap_or(line);
         let number = line.trim().split_once(':').and_then(|(number, _)| number.parse::<u32>().ok());
         number.is_some_and(|number| number < generation)
     };

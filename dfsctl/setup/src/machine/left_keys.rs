@@ -4,6 +4,7 @@
 //! of the others, so for those it prints the commands.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use cluster_health::machines::{machine_of, machines};
 use cluster_health::{Setup, Supervisor};
@@ -35,7 +36,7 @@ pub(super) struct LeftKeys {
 enum Holder {
     ServedMachine(String),
     /// Its machine goes on with the same keys.
-    ServedDisk(String),
+    ServedDisk(Vec<String>),
     /// The cluster does not know on which machine `cluster init` has run.
     PossiblyFirstMachine(String),
 }
@@ -83,8 +84,10 @@ impl LeftKeys {
             (left.holder, left.kit_keys) =
                 (Some(Holder::ServedMachine((*machine).to_owned())), ids(kit_keys(machine)));
         } else if let Some(machine) = disks.first().and_then(|disk| machine_of(disk)) {
-            (left.holder, left.kit_keys) =
-                (Some(Holder::ServedDisk(disks.join(", "))), ids(kit_keys(machine)));
+            (left.holder, left.kit_keys) = (
+                Some(Holder::ServedDisk(disks.iter().map(|&disk| disk.to_owned()).collect())),
+                ids(kit_keys(machine)),
+            );
         } else {
             left.admin_keys = ids(with_label(LABEL_OF_INIT));
             left.s3_keys = s3_ids(|key| key.label == LABEL_OF_INIT);
@@ -118,35 +121,53 @@ impl LeftKeys {
     pub fn warn(&self, context: &Context) {
         let is_empty = self.admin_keys.is_empty() && self.kit_keys.is_empty() && self.s3_keys.is_empty();
         let Some(holder) = self.holder.as_ref().filter(|_| !is_empty) else { return };
-        let disks = context.config_file().ok().and_then(|config| ServedDisks::of(&config));
-        let kit = disks.filter(|_| matches!(holder, Holder::ServedDisk(_))).and_then(|disks| disks.kit_dir());
-        let config = kit.unwrap_or_else(|| "recovery-kit".into()).join(CONFIG);
-        let with_kit = format!("dfsctl --config {}", quoted(&config.to_string_lossy()));
-        let lines = |program: &str, kind: &str, ids: &[String]| -> String {
-            ids.iter().map(|id| format!("\n  {program} {kind} revoke {id} --user {FIRST_ADMIN}")).collect()
+        let in_use = context.config_file().ok();
+        let disks = in_use.as_deref().and_then(ServedDisks::of);
+        let program = |config: Option<&Path>| match config {
+            Some(config) => format!("dfsctl --config {}", quoted(&config.to_string_lossy())),
+            None => "dfsctl".to_owned(),
         };
+        let revoke = |program: &str, kind: &str, ids: &[String]| -> Vec<String> {
+            ids.iter().map(|id| format!("{program} {kind} revoke {id} --user {FIRST_ADMIN}")).collect()
+        };
+        // A command that fails must stop those behind it, which may revoke the last key.
+        let chain = |commands: &[Vec<String>]| format!("\n\n  {}", commands.concat().join(" &&\n  "));
+        let kit =
+            disks.as_ref().filter(|_| matches!(holder, Holder::ServedDisk(_))).and_then(ServedDisks::kit_dir);
+        let with_kit = program(Some(&kit.unwrap_or_else(|| "recovery-kit".into()).join(CONFIG)));
         let (admin, s3) =
-            (lines(&with_kit, "apikey", &self.admin_keys), lines(&with_kit, "s3key", &self.s3_keys));
+            (revoke(&with_kit, "apikey", &self.admin_keys), revoke(&with_kit, "s3key", &self.s3_keys));
         let text = match holder {
-            Holder::ServedMachine(machine) => format!(
-                "the disks of {machine} have keys that still read all files. Wipe the disks. If you cannot, give S3 clients other \
-                 keys than that of s3.env, and run this beside your copy of the recovery kit. It ends the share links that were \
-                 made with those keys:\n\n  dfsctl pki check-kit recovery-kit --update\n  dfsctl apikey create operator --user \
-                 {FIRST_ADMIN} --key-file recovery-kit/client/new.key\n  mv recovery-kit/client/new.key \
-                 recovery-kit/client/admin.key{admin}{}{s3}\n\nFrom then on use `--config recovery-kit/{CONFIG}`. \
-                 {REPLACE_MASTER_KEY}",
-                lines(&with_kit, "apikey", &self.kit_keys)
-            ),
-            Holder::ServedDisk(names) => format!(
-                "the folder of {names} has keys that still read all files, and that the other disks share. Wipe it. If you cannot, \
-                 revoke them, which ends the share links that were made with them:\n{s3}{admin}\n\nWhen the log of `dfsctl serve` \
-                 says that it has made a new admin.key:\n{}\n\nThen restart `dfsctl serve` with a new DFS_ROOT_PASSWORD or with \
-                 none, give S3 clients the new s3.env, and copy the recovery kit again. {REPLACE_MASTER_KEY}",
-                lines("dfsctl", "apikey", &self.kit_keys)
-            ),
+            Holder::ServedMachine(machine) => {
+                let (dfsctl, new) = (program(in_use.as_deref()), "recovery-kit/client/new.key");
+                let new_key = vec![
+                    format!("{dfsctl} pki check-kit recovery-kit --update"),
+                    format!("{dfsctl} apikey create operator --user {FIRST_ADMIN} --key-file {new}"),
+                    format!("mv {new} recovery-kit/client/admin.key"),
+                ];
+                format!(
+                    "the disks of {machine} have keys that still read all files. Wipe the disks. If you cannot, give S3 clients \
+                     other keys than that of s3.env, and run this beside your copy of the recovery kit. It ends the share links \
+                     that were made with those keys:{}\n\nFrom then on use `--config recovery-kit/{CONFIG}`. {REPLACE_MASTER_KEY}",
+                    chain(&[new_key, admin, revoke(&with_kit, "apikey", &self.kit_keys), s3])
+                )
+            }
+            Holder::ServedDisk(names) => {
+                let staying = program(disks.and_then(|disks| disks.config_beside(names)).as_deref());
+                format!(
+                    "the folder of {} has keys that still read all files, and that the other disks share. Wipe it. If you cannot, \
+                     revoke them, which ends the share links that were made with them:{}\n\nWhen the log of `dfsctl serve` says \
+                     that it has made a new admin.key:{}\n\nThen restart `dfsctl serve` with a new DFS_ROOT_PASSWORD or with none, \
+                     give S3 clients the new s3.env, and copy the recovery kit again. {REPLACE_MASTER_KEY}",
+                    names.join(", "),
+                    chain(&[s3, admin]),
+                    chain(&[revoke(&staying, "apikey", &self.kit_keys)])
+                )
+            }
             Holder::PossiblyFirstMachine(names) => format!(
                 "if `dfsctl cluster init` has run on {names}, the keys in /etc/dfs/admin there still read all files. Then run this \
-                 beside your copy of the recovery kit, and from then on use the same --config:\n{admin}{s3}"
+                 beside your copy of the recovery kit, and from then on use the same --config:{}",
+                chain(&[admin, s3])
             ),
         };
         // As text, a warning is one line.

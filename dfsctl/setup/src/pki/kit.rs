@@ -19,6 +19,9 @@ use super::key_source::ClusterKeys;
 use super::{make, names};
 use crate::{CliError, Context, Exit, format};
 
+/// In a master key file, it turns the line of a key into a comment.
+pub const SET_ASIDE: &str = "# set aside, because another disk had another key as this generation: ";
+
 pub struct RecoveryKit {
     folder: Folder,
     pub root: Authority,

@@ -102,6 +102,13 @@ impl ServedDisks {
         self.manifest.kit.clone().or_else(|| self.in_use().find_map(|(_, record)| self.kit_on(record)))
     }
 
+    /// The dfsctl.toml of a disk whose node is not among these.
+    pub(crate) fn config_beside(&self, nodes: &[String]) -> Option<PathBuf> {
+        let mut others =
+            self.in_use().filter(|(number, _)| !nodes.contains(&self.manifest.node_name(**number)));
+        others.find_map(|(_, record)| self.kit_on(record)).map(|kit| kit.with_file_name("dfsctl.toml"))
+    }
+
     /// 0 unless the disks have the kit.
     pub fn newest_generation(&self) -> u32 {
         let in_use = self.in_use().filter(|_| self.manifest.kit.is_none());

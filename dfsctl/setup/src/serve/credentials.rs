@@ -107,7 +107,10 @@ impl Instance {
         let before = self.manifest.credentials.clone();
         let mut caller = EnrollmentCaller::new(self.kit.root.cert_pem(), self.metadata_addresses())?;
         // Before the renewals, so that the servers have had time to load the certificates that they have reported.
-        let mut outcome = revoke_unused_issuers(client).await;
+        // A server whose disk took no write has reported a certificate that is not in its file.
+        let has_all_files =
+            self.disks.iter().all(|(number, disk)| disk.is_writable || self.manifest.is_retired(*number));
+        let mut outcome = if has_all_files { revoke_unused_issuers(client).await } else { Ok(()) };
         for name in self.processes.keys().cloned().collect::<Vec<_>>() {
             outcome = outcome.and(self.renew_server(&name, &mut caller, client).await);
         }

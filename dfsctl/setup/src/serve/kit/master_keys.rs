@@ -12,10 +12,9 @@ use zeroize::Zeroizing;
 
 use super::MASTER_KEY;
 use crate::dev::conflict;
+use crate::pki::kit::SET_ASIDE;
 use crate::serve::backup_keys::{needed_by_member, needed_keys};
 use crate::{CliError, text_file};
-
-const SET_ASIDE: &str = "# set aside, because another disk had another key as this generation: ";
 
 /// The file of one kit. The kit of a disk lies beside the folders `member` and `backup`.
 struct KeyFile {
@@ -136,6 +135,9 @@ impl MasterKeys {
             }
             update.text = with_key(&update.text, master);
         }
+        if is_new {
+            update.text = without_set_aside(&update.text);
+        }
         Ok(Some(update))
     }
 
@@ -154,6 +156,12 @@ impl MasterKeys {
              outdated folder off the disks together with a copy of its disk's master.key, and restart",
         ))
     }
+}
+
+fn without_set_aside(text: &str) -> Zeroizing<String> {
+    let mut new = Zeroizing::new(String::with_capacity(text.len()));
+    new.extend(text.split_inclusive('\n').filter(|line| !line.starts_with(SET_ASIDE)));
+    new
 }
 
 /// In the order of generations. Another key of that generation becomes a comment.
