@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 
 from helpers import dfsctl, dfsctl_json, run, until
-from served import Ledger, run_cases, serve, servers, voters
+from served import Ledger, refused, run_cases, serve, servers, voters
 
 PROMISE = "Any one disk may die"
 
@@ -115,11 +115,17 @@ def three_to_two():
     dfsctl("machine remove main-disk2")
     until("one member", lambda: list(voters()) == ["main-meta"], seconds=60, pause=0.5)
     server.says("every 5 minutes").stop()
-    server = serve("p")
-    ledger.verify()
-    server.stop()
     server = serve(*"prs").says(PROMISE)
     assert len(voters()) == 3
+    dfsctl("machine remove main-disk4")
+    server.says("every 5 minutes").stop()
+
+    run("umount", "p")
+    insert_new("p")
+    refused("p r", f"--restore {Path('r').resolve()}/metadata/backup")
+    dfsctl("serve p r --restore r/metadata/backup")
+    server = serve("p", "r")
+    ledger.verify()
     server.stop()
 
 
@@ -132,7 +138,7 @@ def advice():
     server.stop()
     listed = dfsctl("cluster restore saved --list").stdout
     assert "empty" not in allowed and "cluster init" not in listed, allowed + listed
-    assert "dfsctl serve DIR1 DIR2 DIR3 --restore saved" in listed, listed
+    assert f"dfsctl serve DIR1 DIR2 DIR3 --restore {Path('saved').resolve()}" in listed, listed
 
 
 run_cases(added_disks, one_copy, second_disk, third_member, second_failure, three_to_two, advice)

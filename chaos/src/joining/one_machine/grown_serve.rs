@@ -16,11 +16,12 @@ pub fn run() -> Result<()> {
     a.run("dfsctl serve /mnt/disk{1,2,3} --host a.example >/run/serve.log 2>&1 &")?;
     until("the server", PATIENCE, || a.run("dfsctl serve --check"))?;
     let [b, c] = growing::grow(&site, Writer::first(&a, "/mnt/disk1/metadata/s3.env")?, ["b", "c"])?;
+    let d = site.boot("d")?;
     verdict([
         the_ports_are_the_same(&a).context("the ports are the same"),
         a_backup_outlives_the_first_machine(&a, &b).context("a backup outlives the first machine"),
+        an_adopted_disk_stays(&a, &c, &d).context("an adopted disk stays"),
         the_member_outlives_its_disk(&a).context("the member outlives its disk"),
-        an_adopted_disk_stays(&site, &a, &c).context("an adopted disk stays"),
         must_have_all_files(&b),
     ])
 }
@@ -56,23 +57,22 @@ fn a_backup_outlives_the_first_machine(a: &Machine, b: &Machine) -> Result<()> {
 fn the_member_outlives_its_disk(a: &Machine) -> Result<()> {
     a.run("dfsctl machine remove a-disk1")?;
     until("the disk to be free", 2 * PATIENCE, || a.run("grep 'leave /mnt/disk1 out' /run/serve.log"))?;
-    must_have_members(a, &["a-disk2-meta", "b-meta", "c-meta"])?;
+    must_have_members(a, &["a-disk2-meta", "b-meta", "d-meta"])?;
 
     a.run("dfsctl bucket set photos --copies 2; dfsctl machine remove a-disk2 a-disk3")?;
     until("the advice", PATIENCE, || a.run("grep '/mnt/disk2 still has a metadata server' /run/serve.log"))?;
-    must_have_members(a, &["a-disk2-meta", "b-meta", "c-meta"])
+    must_have_members(a, &["a-disk2-meta", "b-meta", "d-meta"])
 }
 
-/// The disk of `c` moves to another machine. The removal that the token advises drained the disk that the new machine had adopted.
-fn an_adopted_disk_stays(site: &Site, a: &Machine, c: &Machine) -> Result<()> {
+/// The disk of `c` moves to another machine. The removal that the token advises counted the adopted disk as a part of `c`.
+fn an_adopted_disk_stays(a: &Machine, c: &Machine, d: &Machine) -> Result<()> {
     c.servers("stop")?;
     c.run("cp -a /mnt/disk1 $SHARED/old-disk")?;
     await_state(a, "c-disk1", "down")?;
     let said = a.run("dfsctl cluster token create d.example --replaces c")?;
     let token = said.split_whitespace().find(|word| word.starts_with("dfsjoin")).context("a token")?;
-    let d = site.boot("d")?;
     d.run("cp -a $SHARED/old-disk/. /mnt/disk1")?;
-    let join = WaitingJoin::start(&d, &format!("dfsctl join {token} --disk /mnt/disk1"))?;
+    let join = WaitingJoin::start(d, &format!("dfsctl join {token} --disk /mnt/disk1"))?;
     a.run(&format!("dfsctl cluster approve {}", join.fingerprint))?;
     join.finish()?;
     a.run(said.lines().last().context("the removal")?)?;

@@ -32,7 +32,8 @@ pub(super) struct MachineArgs {
     /// The gateway's port for browsers and share links [default: 9001; 9002 in a cluster that began as `dfsctl serve`]
     #[arg(long, value_name = "PORT")]
     web_port: Option<u16>,
-    /// The gateway's port for the web console [default: no console; 9001 in a cluster that began as `dfsctl serve`]
+    /// The gateway's port for the web console, or 0 for none [default: 0; 9001 in a cluster that began as `dfsctl serve`, unless
+    /// --web-port is given]
     #[arg(long, value_name = "PORT")]
     console_port: Option<u16>,
     /// A shell command that prints the master key file. The metadata server runs it as the user dfs, and gets no such file
@@ -213,14 +214,13 @@ impl MachineArgs {
                 let usual = if self.has_ports_of_serve { WEB_PORT_OF_SERVE } else { WEB_PORT };
                 let s3 = allocator.take_for_gateway(self.s3_port, "with --s3-port")?;
                 let web = allocator.take_for_gateway(self.web_port.unwrap_or(usual), "with --web-port")?;
-                let mut take = |port| allocator.take_for_gateway(port, "with --console-port");
-                let console = match self.console_port {
-                    Some(port) => Some(take(port)?),
-                    None if !self.has_ports_of_serve => None,
-                    // An operator who has moved the other ports may have given this one to another server.
-                    None if self.web_port.is_some() => take(CONSOLE_PORT_OF_SERVE).ok(),
-                    None => Some(take(CONSOLE_PORT_OF_SERVE)?),
-                };
+                // An operator who names the web port may have opened the console's usual one to the public.
+                let usual =
+                    (self.has_ports_of_serve && self.web_port.is_none()).then_some(CONSOLE_PORT_OF_SERVE);
+                let console = self.console_port.or(usual).filter(|port| *port != 0);
+                let console = console
+                    .map(|port| allocator.take_for_gateway(port, "with --console-port"))
+                    .transpose()?;
                 [s3].into_iter().chain(console).chain([web]).collect()
             }
             ServerRole::Chunk | ServerRole::Unspecified => vec![allocator.take_for_chunk_server()?],
