@@ -190,7 +190,6 @@ def only_revocations_are_taken():
     assert "dfsctl user disable" in dfsctl("user set spared --role readonly", code=4).stderr
     assert "no write is taken" in dfsctl("user enable spared", code=4).stderr
     assert "no write is taken" in dfsctl("bucket share files spared --write", code=4).stderr
-    assert "does not expire" in as_key("brief", "user disable spared", code=4).stderr
     assert "permission_denied" in as_key("bystander", "user disable spared", code=None).stderr
     assert "cannot disable" in dfsctl("user disable admin", code=4).stderr
     assert reads(as_key("spared", f"cat {FILE}"))
@@ -201,6 +200,7 @@ def older_is_kept():
     server, access = roll_back("older")
     only_revocations_are_taken()
     access.revoke_all()
+    assert HELD in as_key("brief", "user disable former").stderr
     server.process.kill()
     until("the end of the servers", lambda: not servers())
     # The older state cannot take this key pair, which must not keep the server from starting.

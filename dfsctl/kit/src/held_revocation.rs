@@ -5,8 +5,8 @@ use dfs_client::Client;
 use crate::Output;
 
 const WARNING: &str = "the metadata went back in time, so this change is held outside its log. It is in force now, and most metadata \
-                       servers have it on disk; one that is away learns it from them. It is applied to whichever state is kept, \
-                       unless that state refuses your credential. `dfsctl cluster check` shows the way out";
+                       servers have it on disk. The state that is kept takes it over from them, if it accepts your credential then, so \
+                       check it again after the recovery. `dfsctl cluster check` shows the way out";
 
 pub fn warn(position: u64, output: Output) {
     if position == 0 {

@@ -13,7 +13,8 @@ use dfs_proto::v1;
 use dfs_types::ErrorCode;
 use metadata_core::apply::dry_run;
 use metadata_core::kv::{KvError, Overlay, Space};
-use metadata_core::rows::Kind;
+use metadata_core::rows::meta::{Clock, Field};
+use metadata_core::rows::{Kind, key_bytes};
 use prost::Message;
 
 use super::files;
@@ -72,7 +73,12 @@ impl HeldRevocations {
     /// The view as it will be when the log has these commands. One that this state refuses changes nothing, as in the log.
     pub(super) fn mask(&self, view: StateView) -> Result<StateView, KvError> {
         let list = self.list();
-        let mut masked = Overlay::new(&view);
+        if list.revocations.iter().all(|held| held.command.is_none()) {
+            return Ok(view);
+        }
+        let (mut masked, clock) = (Overlay::new(&view), key_bytes::<Clock>(&Field));
+        // Without a clock nothing has expired, so a command stays in force when the credential of its caller runs out.
+        masked.delete(Space::State, clock.clone());
         for command in list.revocations.iter().filter_map(|held| held.command.clone()) {
             match dry_run(&masked, view.position(), command).map(Overlay::into_writes) {
                 Ok(writes) => masked.absorb(writes),
@@ -81,6 +87,7 @@ impl HeldRevocations {
             }
         }
         let mut writes = masked.into_writes();
+        writes.map.remove(&(Space::State, clock));
         // Garbage collection would try without end to work off a queue that the state does not have.
         writes.map.retain(|(space, key), _| *space != Space::State || Kind::of(key) != Some(Kind::Dropping));
         Ok(view.masked_by(writes))

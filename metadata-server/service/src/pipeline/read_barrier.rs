@@ -85,6 +85,11 @@ impl Operations {
             let user = Subject::User(PrincipalId::from_slice(&reads.principal_id)?);
             self.parts.audit.happened(Rule::Reads, user, reads.count.into());
         }
+        if self.parts.consensus.next_held_revocation().is_some() {
+            // No position tells a follower that it lacks one. With `unavailable` it would ask again.
+            let why = "the leader holds revocations outside the log: ask the leader";
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, why));
+        }
         let degraded_nodes = self.parts.registry.degraded().iter().map(ToString::to_string).collect();
         Ok(v1::ReadIndexAnswer { position: view.position().0, degraded_nodes }.encode_to_vec().into())
     }

@@ -6,16 +6,12 @@ use std::time::Duration;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::DEFAULT_DEADLINE_MS;
-use dfs_types::{DfsError, ErrorCode, PrincipalId, Step};
-use metadata_core::authz::has_expired;
+use dfs_types::{DfsError, ErrorCode, PrincipalId};
 use metadata_core::query;
 use tokio::time::Instant;
 
 use super::Operations;
 use super::session::Session;
-
-/// A held command is decided again until the log has it, so it would lapse with the credential of its caller.
-const LEAST_CREDENTIAL_DAYS: u64 = 7;
 
 /// Whether the command can only take access away, in whichever state it is applied.
 fn is_revocation(kind: &Kind) -> bool {
@@ -44,6 +40,8 @@ fn alternative(kind: &Kind) -> Option<&'static str> {
         | Kind::PutInvitation(_)
         | Kind::PutCredential(_)
         | Kind::PutS3Key(_)
+        | Kind::SetMembership(_)
+        | Kind::ForbidStrangers(_)
         | Kind::SetPermission(_)
         | Kind::SetFolderGrant(_)
         | Kind::SetBucket(_)
@@ -74,38 +72,29 @@ impl Session {
             return None;
         }
         let consensus = &self.parts().consensus;
-        let refusal = consensus.ensure_no_rollback().err()?;
+        let Err(refusal) = consensus.ensure_no_rollback() else {
+            // Held revocations come first. They would undo this command, or it could end their callers' credentials.
+            loop {
+                match Box::pin(self.operations.log_held_revocation()).await {
+                    Ok(true) => {}
+                    Ok(false) => return None,
+                    Err(error) => {
+                        let why = format!(
+                            "the revocations from a rollback are not in the log yet: {}",
+                            error.message
+                        );
+                        return Some(Err(DfsError::new(ErrorCode::Unavailable, why)));
+                    }
+                }
+            }
+        };
         if !is_revocation(kind) {
             return Some(Err(refusal.with_remedy(format!(". {}", alternative?), [])));
-        }
-        if let Err(error) = self.ensure_lasting_credential(kind, &refusal) {
-            return Some(Err(error));
         }
         // A lease is of one history.
         let command =
             v1::Command { lease_id: Default::default(), trace_parent: Default::default(), ..command.clone() };
         Some(Box::pin(consensus.hold_revocation(command, self.is_admin(), self.deadline)).await)
-    }
-
-    fn ensure_lasting_credential(&self, kind: &Kind, refusal: &DfsError) -> Result<(), DfsError> {
-        let view = self.local()?;
-        let (mut later, ahead) = (query::clock(&view)?, LEAST_CREDENTIAL_DAYS * 86_400_000);
-        later.cluster_ms += ahead;
-        later.unix_ms += ahead;
-        let ends = query::credential(&view, self.viewer()?.credential())?
-            .is_some_and(|row| has_expired(&row, &later));
-        if !ends || matches!(kind, Kind::EndSessions(v1::EndSessions { all: false })) {
-            return Ok(());
-        }
-        let why = format!(
-            "the metadata went back in time, so a revocation needs a credential that is valid for {LEAST_CREDENTIAL_DAYS} more days"
-        );
-        Err(DfsError::new(ErrorCode::FailedPrecondition, why)
-            .with_reason(&refusal.advice().reason)
-            .with_remedy(
-                ": use an API key that does not expire, or ask an administrator",
-                [Step::new("manual", &[])],
-            ))
     }
 }
 
