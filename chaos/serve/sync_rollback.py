@@ -1,15 +1,21 @@
-"""The metadata goes back in time under every kind of sync. The folders then have the last copies, and lose none."""
+"""The metadata goes back in time under every kind of sync. The folders then have the last copies, and lose none.
+
+CHAOS_RELEASED   the programs of a release without histories, which then write the older baselines of `no_rollback`
+CHAOS_RESTARTS   of the server in `no_rollback`. After 65 it has forgotten the history of every baseline
+"""
 
 import json
 import os
+import re
 import shutil
 import signal
 import ssl
 import subprocess
+import time
 from http.client import HTTPSConnection
 from pathlib import Path
 
-from helpers import DFSCTL, dfsctl, dfsctl_json, until
+from helpers import DFSCTL, checked, dfsctl, dfsctl_json, until
 from served import Server, run_cases, serve, voters
 
 START = Path.cwd()
@@ -48,21 +54,21 @@ def stored(prefix):
     return contents("fetched")
 
 
-def events(query):
+def events(query, **headers):
     """The status of the gateway's stream, and its first message."""
     tls = ssl.create_default_context(cafile="a/metadata/ca.pem")
     gateway = HTTPSConnection("localhost", 9002, context=tls, timeout=60)
     key = Path("a/metadata/admin.key").read_text().strip()
-    gateway.request("GET", f"/events/files?{query}", headers={"authorization": f"Bearer {key}"})
+    gateway.request("GET", f"/events/files?{query}", headers={"authorization": f"Bearer {key}", **headers})
     with gateway.getresponse() as response:
         return response.status, next((json.loads(line[5:]) for line in response if line.startswith(b"data:")), None)
 
 
 class Background:
-    def __init__(self, name, line):
+    def __init__(self, name, line, program=DFSCTL):
         self.log = Path(f"{name}.log")
         with self.log.open("w") as log:
-            self.process = subprocess.Popen([DFSCTL, *line.split()], stdout=log, stderr=log)
+            self.process = subprocess.Popen([program, *line.split()], stdout=log, stderr=log)
 
     def says(self, text, times=1):
         until(f"{text!r} in {self.log}", lambda: self.log.read_text().count(text) >= times, seconds=60)
@@ -83,9 +89,9 @@ class Folder:
             Path(name, file).write_text(f"old {file}")
         dfsctl(f"sync {name} dfs://files/{name}")
 
-    def watch(self):
+    def watch(self, program=DFSCTL):
         line = f"sync --watch {self.flags} {self.name} dfs://files/{self.name}"
-        self.watcher = Background(self.name, line).says("watching")
+        self.watcher = Background(self.name, line, program).says("watching")
 
     def download(self, **options):
         return dfsctl(f"sync {self.flags} dfs://files/{self.name} {self.name}", **options)
@@ -97,6 +103,11 @@ class Folder:
         for file in ("edited", "new", "reused"):
             put(f"{self.name}/{file}", f"lost {file}")
         self.lost_version = version(f"{self.name}/reused")
+
+    def is_recorded(self):
+        """`--watch` says "watching" before it has got to the files that were written just now."""
+        baselines = [file.read_text() for file in Path("home").rglob("sync/*.watch.jsonl")]
+        return any(all(f'["{name}",' in text for name in contents(self.name)) for text in baselines)
 
     def has(self, *texts):
         until(f"{texts} in {self.name}", lambda: set(texts) <= set(contents(self.name).values()), tolerated=OSError)
@@ -139,15 +150,16 @@ def unnoticed():
     """All of one disk is put back, and the log passes every cursor again."""
     enter("unnoticed")
     server = serve("a")
-    watched = frozen, stopped, old_watch, mixed, running = [
+    watched = frozen, stopped, old_watch, mixed, old_mixed, running = [
         Folder("frozen"),
         Folder("stopped", ""),
         Folder("old-watch"),
         Folder("mixed"),
+        Folder("old-mixed"),
         Folder("running"),
     ]
     one_way = down, old_down, up = [Folder("down"), Folder("old-down"), Folder("up")]
-    for folder in (old_watch, old_down):
+    for folder in (old_watch, old_down, old_mixed):
         put(f"{folder.name}/of-{folder.name}", "names the baseline")
     server.stop()
     shutil.copytree("a", "a.copy", symlinks=True)
@@ -165,9 +177,9 @@ def unnoticed():
         folder.download()
     for folder in watched + one_way:
         folder.has_what_is_lost()
-    for folder in (stopped, old_watch, mixed):
+    for folder in (stopped, old_watch, mixed, old_mixed):
         folder.watcher.stop()
-    as_released(old_watch, old_down)
+    as_released(old_watch, old_down, old_mixed)
     seen = dfsctl_json("watch dfs://files/ --once")
     follower.says("up/reused")
     for process in (frozen.watcher.process, follower.process):
@@ -184,7 +196,7 @@ def unnoticed():
     while int(dfsctl_json("watch dfs://files/ --once")["cursor"]) <= int(seen["cursor"]):
         pad(1)
 
-    for folder in (down, old_down, mixed):
+    for folder in (down, old_down, mixed, old_mixed):
         folder.keeps_last_copies(folder.download().stderr)
         assert "last copy" in folder.download().stdout
         folder.keeps_last_copies(SAID)
@@ -217,30 +229,60 @@ def unnoticed():
 
 
 def no_rollback():
-    """A restart is none, also for baselines without a history: edits and deletes are passed on as ever."""
+    """Restarts are none, also for baselines without a history, and when the cluster cannot show the replaced versions:
+    edits and deletes are passed on as ever."""
     enter("no-rollback")
     server = serve("a")
-    folders = down, old_down, old_watch = Folder("down"), Folder("old-down"), Folder("old-watch")
-    for folder in folders:
+    dfsctl("bucket set files --trash-retention 0")
+    dfsctl("user add reader --key-file reader.key")
+    dfsctl("bucket share files reader --read")
+    own = Path(os.environ["DFSCTL_CONFIG"])
+    config = own.with_name("reader.toml")
+    key = f'api_key_file = "{Path("reader.key").absolute()}"'
+    config.write_text(re.sub(r"(?m)^api_key.*$", key, own.read_text()))
+    downloads = down, old_down, old_shared = Folder("down"), Folder("old-down"), Folder("old-shared")
+    watches = watched, old_watch = Folder("watched"), Folder("old-watch")
+    old_shared.flags += f" --config {config}"
+    released = Path(os.environ["CHAOS_RELEASED"], "dfsctl") if "CHAOS_RELEASED" in os.environ else DFSCTL
+    shutil.rmtree(next(Path("home").rglob("sync")))
+    for folder in downloads + watches:
         put(f"{folder.name}/of-{folder.name}", "names the baseline")
-        folder.download()
-    old_watch.watch()
-    old_watch.watcher.stop()
-    as_released(old_down, old_watch)
+        put(f"{folder.name}/reused", "later reused")
+    down.download()
+    for folder in (old_down, old_shared):
+        checked(released, "sync", *folder.flags.split(), f"dfs://files/{folder.name}", folder.name)
+    watched.download()
+    old_watch.download()
+    for folder, program in ((watched, DFSCTL), (old_watch, released)):
+        folder.watch(program)
+        until("a whole baseline", folder.is_recorded, tolerated=OSError)
+        folder.watcher.stop()
+    if released == DFSCTL:
+        as_released(old_down, old_shared, old_watch)
     seen = dfsctl_json("watch dfs://files/ --once")
-    server.stop()
-    server = serve("a")
-    for folder in folders:
+    restarts = int(os.environ.get("CHAOS_RESTARTS", "1"))
+    for _ in range(restarts):
+        server.stop()
+        server = serve("a")
+    for folder in downloads + watches:
         put(f"{folder.name}/edited", "next edited")
         dfsctl(f"rm dfs://files/{folder.name}/reused")
-    old_watch.watch()
-    for said in (down.download().stderr, old_down.download().stderr, old_watch.watcher.log.read_text()):
-        assert SAID not in said, said
-    for folder in folders:
-        assert contents(folder.name) == stored(folder.name) and len(contents(folder.name)) == len(STABLE) + 2
+    Path("down/extra").write_text("only here")
+    for folder in watches:
+        folder.watch()
+    said = [folder.download().stderr for folder in downloads] + [folder.watcher.log.read_text() for folder in watches]
+    assert SAID not in "".join(said), said
+    for folder in downloads + watches:
+        found = contents(folder.name)
+        assert found == stored(folder.name) and len(found) == len(STABLE) + 2, (folder.name, found)
     resume = "watch dfs://files/ --once --after {cursor} --history {history}".format(**seen)
-    assert "down/edited" in dfsctl(resume).stdout
-    old_watch.watcher.stop()
+    if restarts > 64:
+        assert "cannot tell" in dfsctl(resume, code=4).stderr
+    else:
+        assert "down/edited" in dfsctl(resume).stdout
+    assert events(f"history={seen['history']}", **{"last-event-id": seen["cursor"]})[0] == 200
+    for folder in watches:
+        folder.watcher.stop()
     server.stop()
 
 
@@ -273,7 +315,9 @@ def suspected():
     said = down.download(code=None).stderr
     assert contents("down") == before and "into a new directory" in said, (contents("down"), said)
     assert SAID in down.upload(code=4).stderr
-    assert SAID in dfsctl("watch dfs://files/ --once", code=4).stderr
+    began = time.monotonic()
+    assert SAID in dfsctl("watch dfs://files/ --once", code=6).stderr
+    assert time.monotonic() - began >= 1, "a caller that retries at once would spin"
     assert stored("down")["edited"] == "old edited"
     watched.watcher = Background("watched", "sync --watch --delete watched dfs://files/watched").says("paused")
     assert contents("watched") == before
