@@ -41,7 +41,7 @@ from pathlib import Path
 
 from helpers import DFSCTL
 
-CI_SEEDS = "1,2"
+CI_SEEDS = "32,35"
 LIMIT_SECONDS = 900
 
 

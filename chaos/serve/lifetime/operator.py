@@ -193,8 +193,8 @@ class Operator:
             if time.monotonic() > deadline:
                 raise DeadEnd(f"the check stays at: {state or 'no response'}")
             quiet = quiet + 1 if problems == [] and not self.mount_disks() else 0
-            if problems is None and self.is_time_for("recover") and not self.free_space(world.last_error):
-                self.look_for_quorum()
+            if problems is None and self.is_time_for("recover"):
+                self.answer_error(world.last_error)
             for problem in problems or []:
                 if self.is_time_for(problem["code"] + str([step["targets"] for step in problem["steps"]])):
                     self.take_steps(problem)
@@ -202,6 +202,26 @@ class Operator:
                         self.delete_lost_files()
                     break
             time.sleep(0.4)
+
+    def answer_error(self, said: str) -> None:
+        if '"reason":"member_outlived"' in said and "move its data directory aside" in said:
+            self.yield_to_other_machines()
+        elif not self.free_space(said):
+            self.look_for_quorum()
+
+    def yield_to_other_machines(self) -> None:
+        world = self.world
+        world.server.stop()
+        self.has_changed_history = True
+        for folder in [path / "metadata/member" for path in world.bays.paths()]:
+            if folder.exists():
+                self.run(f"mv {folder} {folder}.aside-{time.monotonic_ns()}")
+        self.start()
+
+    def restart(self) -> None:
+        note("operator: restarts serve")
+        self.world.server.stop()
+        self.start()
 
     def take_steps(self, finding: Json) -> None:
         for step in finding["steps"]:
@@ -220,10 +240,8 @@ class Operator:
             return
         if action == "delete_lost_files":
             self.delete_lost_files()
-        elif action == "restart_server":
-            note("operator: restarts serve")
-            self.world.server.stop()
-            self.start()
+        elif action == "restart_server" or ("its log" in text and "restart `dfsctl serve`" in self.world.server.said()):
+            self.restart()
         elif action == "end_recovery" and self.once_nothing_is_newer:
             while self.once_nothing_is_newer:
                 line = self.once_nothing_is_newer.pop(0)

@@ -93,11 +93,16 @@ class Life:
             self.recover()
         except DeadEnd as error:
             if ledger.owed:
-                raise BrokenPromise(f"the operator is left alone with {len(ledger.owed)} files: {error}") from None
+                raise self.left_alone(error) from None
             note(f"no file is left for which a disk has both record and bytes: {error}")
             return False
         self.check(incident)
         return True
+
+    def left_alone(self, error: DeadEnd) -> BrokenPromise:
+        owed = self.world.ledger.owed
+        missing = owed - (self.world.client.listing() or frozenset())
+        return BrokenPromise(f"the operator is left alone, without {len(missing)} of {len(owed)} files: {error}")
 
     def write_off(self, incident: Incident) -> None:
         """Strikes from the ledger what the slip itself has destroyed."""
@@ -159,7 +164,7 @@ class Life:
             try:
                 operator.settle()
             except DeadEnd as error:
-                raise BrokenPromise(f"the operator is left alone: {error}") from None
+                raise self.left_alone(error) from None
         if operator.has_changed_history:
             ledger.owed -= ledger.hasty | {f for f in ledger.owed if re.search(rf"/{f.key}\b", operator.told)}
         audit.must_have(world, ledger.owed, "the server says that it is healthy")
