@@ -82,7 +82,7 @@ def older_and_newer(*folders, copied):
 def first_of_two_put_back():
     ledger = older_and_newer("a", "b", copied="a")
     copy("a.old", "a")
-    *to_backup, keep_older = refusal("a", "b")
+    *to_backup, keep_older, _ = refusal("a", "b")
     for folder in "ab":
         copy(folder, f"{folder}.refused")
 
@@ -120,7 +120,7 @@ def old_disk_returns_after_a_restore():
 
     copy("a", "a.new")
     copy("a.old", "a")
-    commands = refusal("a", "b")
+    refusal("a", "b")
     copy("a.new", "a")
     server = serve("a", "b")
     healthy()
@@ -128,13 +128,31 @@ def old_disk_returns_after_a_restore():
     server.stop()
 
     copy("a.old", "a")
-    follow(*refusal("a", "b")[: len(commands) - 1])
+    follow(*refusal("a", "b")[:2])
     server = serve("a", "b")
     until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
     dfsctl("cluster end-recovery")
     # The restored metadata has chunks on the disk that was in use last.
     assert "node replace main-disk1" in until("a finding", lambda: (findings() or {}).get("node_waits"))["remedy"]
     dfsctl("node replace main-disk1")
+    healthy()
+    ledger.verify()
+    server.stop()
+
+
+def lost_disk_turns_up_while_the_recovery_is_open():
+    ledger = older_and_newer("a", "b", copied="b")
+    copy("b.old/metadata/backup", "b/metadata/backup")
+    copy("a", "a.old")
+    fresh("a")
+    Path("a").mkdir()
+    dfsctl("serve a b --restore b/metadata/backup")
+    serve("a", "b").stop()
+
+    copy("a.old", "a")
+    follow(refusal("a", "b")[0])
+    server = serve("a", "b")
+    dfsctl("cluster end-recovery")
     healthy()
     ledger.verify()
     server.stop()
@@ -207,23 +225,24 @@ def put_back_or_restored_beside_healthy_machines():
     until("three members", lambda: len(voters()) == 3)
     until("three copies", lambda: dfsctl_json("bucket set files --copies 3 --wait", code=None))
     put(ledger)
-    config = Path("a/metadata/dfsctl.toml").read_text()
-    Path("peers.toml").write_text(re.sub(r"(?m)^metadata = .*$", 'metadata = ["10.82.0.2:8080", "10.82.0.3:8080"]', config))
+    copy("a/metadata", "admin")
+    peer_list = 'metadata = ["10.82.0.2:8080", "10.82.0.3:8080"]'
+    Path("admin/peers.toml").write_text(re.sub(r"(?m)^metadata = .*$", peer_list, Path("admin/dfsctl.toml").read_text()))
     server.process.terminate()
     server.process.wait(60)
 
     def peers_work():
         Path("file").write_bytes(os.urandom(60_000))
-        dfsctl(f"--config peers.toml put file dfs://{BUCKET}/more")
+        dfsctl(f"--config admin/peers.toml put file dfs://{BUCKET}/more")
         time.sleep(COLLECTION_SECONDS)
         for key in ledger.keys:
-            dfsctl(f"--config peers.toml get --force dfs://{BUCKET}/{key} file")
-        assert not dfsctl_json("--config peers.toml cluster status")["recovery"]
+            dfsctl(f"--config admin/peers.toml cat dfs://{BUCKET}/{key}", errors="replace")
+        assert not dfsctl_json("--config admin/peers.toml cluster status")["recovery"]
 
     copy("a.old", "a")
     server = Server("a", *host).says("went back in time")
     command = until("the way back", lambda: re.search(r"`dfsctl (cluster members add [^`]*)`", server.log.read_text()))[1]
-    until("the member to be added", lambda: dfsctl(f"--config peers.toml {command}", code=None).returncode == 0)
+    until("the member to be added", lambda: dfsctl(f"--config admin/peers.toml {command}", code=None).returncode == 0)
     server.says("Ready.")
     until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
     peers_work()
@@ -249,6 +268,7 @@ def put_back_or_restored_beside_healthy_machines():
 run_cases(
     first_of_two_put_back,
     old_disk_returns_after_a_restore,
+    lost_disk_turns_up_while_the_recovery_is_open,
     only_one_of_four_disks_is_newer,
     first_member_back_to_when_it_was_alone,
     and_the_other_members_are_away,

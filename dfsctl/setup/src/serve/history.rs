@@ -76,18 +76,23 @@ impl Instance {
             };
             // A member that does not follow this leader may have more than the backup.
             let is_alone = self.manifest.remote_members().next().is_none();
-            let (is_settled, rollback) = (
-                listed.members.len() == 1 || poll.0.elapsed() > FORK_IS_SEEN,
-                client.status().await.ok().and_then(|status| status.rollback),
-            );
-            if rollback.is_some_and(|rollback| !rollback.ahead.is_empty()) {
+            let Ok(status) = client.status().await else { return Ok(()) };
+            if status.rollback.as_ref().is_some_and(|rollback| !rollback.ahead.is_empty()) {
                 return Ok(());
             }
+            let is_settled = listed.members.len() == 1 || poll.0.elapsed() > FORK_IS_SEEN;
             if is_alone
                 && is_settled
                 && listed.members.iter().all(|member| member.reachable && !member.lagging)
             {
-                return Err(self.older_than(&backup, &folder));
+                let restored = self
+                    .manifest
+                    .restored_from
+                    .as_ref()
+                    .and_then(|mark| mark.parse::<v1::HistoryMark>().ok());
+                let has_turned_up = status.recovery.is_none()
+                    && restored.is_some_and(|mark| mark.standing(&lineage) == Standing::Contained);
+                return Err(self.choice_of_histories(&backup, &folder, status.files, has_turned_up));
             }
             if !is_alone || poll.is_late() {
                 return Ok(());
@@ -104,20 +109,35 @@ impl Instance {
         own.max_by_key(|(backup, _)| backup.position)
     }
 
-    fn older_than(&self, backup: &Backup, folder: &Path) -> CliError {
+    /// `files`: of the metadata. `has_turned_up`: it is the one that an open recovery waits for.
+    fn choice_of_histories(
+        &self,
+        backup: &Backup,
+        folder: &Path,
+        files: u64,
+        has_turned_up: bool,
+    ) -> CliError {
         let places = self.member_folders().into_iter().map(|member| member.display().to_string());
         let message = format!(
             "the metadata in {} lacks changes that the backup in {} has: a disk was put back, or is from before a restore",
             places.collect::<Vec<_>>().join(", "),
             folder.display()
         );
-        conflict(message).with_hint(format!(
-            "nothing was deleted. If you still have the disk that was in use last, mount that one and start again. Otherwise {}\n\n\
-             Only if you want the older metadata, and accept the loss of the newer files, keep the backup out of the way and start \
-             again:\n\n  {}",
-            self.way_to_backup(backup, folder),
-            set_aside(folder)
-        ))
+        let (to_backup, to_metadata) =
+            (self.way_to_backup(backup, folder), format!("{}\n  {}", set_aside(folder), self.command()));
+        conflict(message).with_hint(match has_turned_up {
+            true => format!(
+                "nothing was deleted. This is the disk that was lost at the restore, and its {files} files include those that the \
+                 restore has lost. Going on from it loses only what was written since the restore. Give the last command your usual \
+                 options:\n\n  {to_metadata}\n\nIf the writes since the restore matter more, mount the disk that was restored onto, or \
+                 else {to_backup}"
+            ),
+            false => format!(
+                "nothing was deleted. If you still have the disk that was in use last, mount that one and start again. Otherwise \
+                 {to_backup}\n\nOnly if you want the present metadata with its {files} files, and accept the loss of what only the backup \
+                 has:\n\n  {to_metadata}"
+            ),
+        })
     }
 
     fn way_to_backup(&self, backup: &Backup, folder: &Path) -> String {

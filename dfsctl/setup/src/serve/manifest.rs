@@ -27,6 +27,10 @@ pub(super) struct Manifest {
     #[serde(default)]
     pub restore_id: String,
     pub phase: Phase,
+    /// The history mark of the backup that was restored, until its recovery has ended. A disk that turns up with this entry has
+    /// what the restore has lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<String>,
     pub machine: String,
     /// What members and chunk servers advertise.
     pub host: String,

@@ -86,6 +86,9 @@ impl Instance {
     pub async fn follow_members(&mut self, client: &Client) -> Result<bool, CliError> {
         let listed = client.members().await?;
         self.must_know_members(&listed, client).await?;
+        if self.manifest.restored_from.is_some() && client.status().await?.recovery.is_none() {
+            self.manifest.restored_from = None;
+        }
         let listed = listed.members;
         self.manifest.members =
             listed.iter().map(|member| (member.name.clone(), member.address.clone())).collect();

@@ -132,6 +132,7 @@ impl Instance {
         let chunks = if is_all_new { self.refill(source).await? } else { None };
         let lacks_content = is_all_new && chunks.is_none() && self.has_lost_chunks().await?;
         self.manifest.phase = Phase::Running;
+        self.manifest.restored_from = Some(source.backup.mark().to_string());
         self.save()?;
 
         let (taken, files) = (format::printable(&source.backup.taken), source.backup.user_files);

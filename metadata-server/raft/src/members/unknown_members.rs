@@ -39,8 +39,11 @@ impl UnknownMembers {
         self.addresses.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn awaited(&self) -> Vec<String> {
-        self.lock().iter().filter(|(_, address)| *address != GIVEN_UP).map(|(name, _)| name.clone()).collect()
+    /// Addresses by name.
+    pub fn awaited(&self) -> BTreeMap<String, String> {
+        let mut addresses = self.lock().clone();
+        addresses.retain(|_, address| address != GIVEN_UP);
+        addresses
     }
 
     pub fn is_given_up(&self, name: &str) -> bool {

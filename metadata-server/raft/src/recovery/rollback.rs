@@ -121,11 +121,21 @@ impl Consensus {
     }
 
     /// Those that a suspected rollback waits for.
-    pub fn awaited_unknown(&self) -> Vec<String> {
-        let (mut names, former) =
+    fn awaited_unknown(&self) -> BTreeMap<String, String> {
+        let (mut unknown, former) =
             (self.unknown_members().awaited(), self.former_members().unwrap_or_default());
-        names.retain(|name| !self.has_member(name) && !former.contains(name));
-        names
+        unknown.retain(|name, _| !self.has_member(name) && !former.contains(name));
+        unknown
+    }
+
+    /// While a rollback is suspected: gives way to awaited members that run. They make no claim themselves if their history has
+    /// left this raft id behind.
+    pub async fn look_for_rivals(&self) {
+        if self.inner.local.suspicion().is_raised && self.forked().is_empty() {
+            for name in self.have_newer_metadata(&self.awaited_unknown()).await {
+                self.inner.local.greeter.rivals.called_by(&name);
+            }
+        }
     }
 
     /// Servers that have been members, by name.
@@ -180,7 +190,7 @@ impl Consensus {
             silent.filter(|name| rollback.ahead.iter().all(|fork| fork.member != *name)).collect();
         // A member on the other side of a fork knows them, and the operator chooses between the sides.
         if rollback.ahead.is_empty() {
-            silent.extend(self.awaited_unknown());
+            silent.extend(self.awaited_unknown().into_keys());
         }
         rollback.silent = silent.into_iter().collect();
         local.suspicion().silent.clone_from(&rollback.silent);
@@ -281,7 +291,7 @@ impl Consensus {
     /// Like [`Self::remove_member`], whatever the member has. It sets its data aside when this one has made a new group.
     pub async fn give_up_member(&self, name: &str, deadline: Instant) -> Result<(), DfsError> {
         let local = &self.inner.local;
-        if self.awaited_unknown().iter().any(|unknown| unknown == name) {
+        if self.awaited_unknown().contains_key(name) {
             self.give_up_unknown(vec![name.to_owned()]).await;
             return Ok(());
         }

@@ -30,7 +30,9 @@ pub async fn fetch_state(
     reporter: &dyn Reporter,
 ) -> Result<(Backup, u64), CliError> {
     let status = client.status().await?;
+    // The lineage judges a backup that has an author. Positions alone refuse one that was made and restored within one recovery.
     if let (Some(last), Some(recovery)) = (&last, &status.recovery)
+        && last.author.is_none()
         && last.has_more_than(recovery)
     {
         return Err(not_continued(target, last));

@@ -75,6 +75,7 @@ impl Operations {
             others.iter().for_each(|member| note(&member.name, &member.address));
             return self.begin_new_group(0).await;
         }
+        consensus.look_for_rivals().await;
         let lead = *consensus.leadership().borrow();
         if !lead.leading || consensus.ensure_not_apart().is_err() {
             return Ok(false);
