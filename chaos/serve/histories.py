@@ -201,7 +201,8 @@ def first_member_back_to_when_it_was_alone():
 def and_the_other_members_are_away():
     with grown_and_put_back("a", "b", "c", "d"):
         server = serve("a", "d")
-        found = until("a finding", lambda: (findings() or {}).keys() & {"node_ahead", "rollback_suspected"} and findings())
+        until("a finding", lambda: (findings() or {}).keys() & {"node_ahead", "rollback_suspected"})
+        found = findings()
         assert "main-disk3-meta" in str(found) and "recovery_open" not in found, found
         time.sleep(COLLECTION_SECONDS)
         server.stop()
@@ -227,7 +228,8 @@ def put_back_or_restored_beside_healthy_machines():
     put(ledger)
     copy("a/metadata", "admin")
     peer_list = 'metadata = ["10.82.0.2:8080", "10.82.0.3:8080"]'
-    Path("admin/peers.toml").write_text(re.sub(r"(?m)^metadata = .*$", peer_list, Path("admin/dfsctl.toml").read_text()))
+    config = Path("admin/dfsctl.toml").read_text()
+    Path("admin/peers.toml").write_text(re.sub(r"(?m)^metadata = .*$", peer_list, config))
     server.process.terminate()
     server.process.wait(60)
 
@@ -239,15 +241,17 @@ def put_back_or_restored_beside_healthy_machines():
             dfsctl(f"--config admin/peers.toml cat dfs://{BUCKET}/{key}", errors="replace")
         assert not dfsctl_json("--config admin/peers.toml cluster status")["recovery"]
 
+    def rejoins(server):
+        pattern = r"`dfsctl (cluster members add \S+ \S+)`"
+        command = until("the way back", lambda: re.search(pattern, server.log.read_text()))[1]
+        until("the addition", lambda: not dfsctl(f"--config admin/peers.toml {command}", code=None).returncode)
+        until("three members", lambda: len(voters()) == 3)
+        peers_work()
+        server.process.terminate()
+        server.process.wait(60)
+
     copy("a.old", "a")
-    server = Server("a", *host).says("went back in time")
-    command = until("the way back", lambda: re.search(r"`dfsctl (cluster members add [^`]*)`", server.log.read_text()))[1]
-    until("the member to be added", lambda: dfsctl(f"--config admin/peers.toml {command}", code=None).returncode == 0)
-    server.says("Ready.")
-    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
-    peers_work()
-    server.process.terminate()
-    server.process.wait(60)
+    rejoins(Server("a", *host).says("went back in time"))
 
     restore = "--restore before-growth --kit kit"
     assert "still runs on other machines" in dfsctl(f"serve x {restore}", *host, code=4, timeout=90).stderr
@@ -263,6 +267,11 @@ def put_back_or_restored_beside_healthy_machines():
     refused = dfsctl("--config y/metadata/dfsctl.toml --timeout 3 cluster end-recovery", code=None)
     assert refused.returncode and "went on from older metadata than" in refused.stderr, refused
     peers_work()
+    rename = until("the way out", lambda: re.search(r"`(mv [^`]*)`", server.log.read_text()))[1]
+    server.process.terminate()
+    server.process.wait(60)
+    follow(rename)
+    rejoins(Server("y", *host))
 
 
 run_cases(

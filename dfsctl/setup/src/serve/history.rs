@@ -19,6 +19,8 @@ use crate::{CliError, format, readiness};
 
 /// Members compare their histories once a second.
 const FORK_IS_SEEN: Duration = Duration::from_secs(3);
+/// The reason of a member that other members have left behind.
+pub(super) const OUTLIVED: &str = "member_outlived";
 
 impl Instance {
     /// Fails if `listed` is from before one of the manifest's members joined. A recovery may have gone back that far on purpose.
@@ -236,22 +238,41 @@ impl Instance {
                 )));
             }
             // No other machine can have joined.
-            Some("member_waits") if self.manifest.host == LOOPBACK && self.manifest.own_members().count() == 1 => return Err(self.metadata_is_damaged()),
-            Some("member_waits") => conflict(format!("the metadata server has no metadata, and {said}")).with_hint(format!(
-                "if other machines run this cluster, give that command on one of them. \
-                 If none has joined, stop this server and {}",
-                self.metadata_is_damaged().hint.unwrap_or_default().split_whitespace().collect::<Vec<_>>().join(" ")
-            )),
-            Some("member_outlived") => conflict("this cluster also runs on other machines, and each side may have files that the other lacks")
+            Some("member_waits")
+                if self.manifest.host == LOOPBACK && self.manifest.own_members().count() == 1 =>
+            {
+                return Err(self.metadata_is_damaged());
+            }
+            Some("member_waits") => conflict(format!("the metadata server has no metadata, and {said}"))
                 .with_hint(format!(
-                    "to keep the metadata here, stop those machines. To keep theirs, stop this server and keep its folders. Then run \
-                     `dfsctl cluster token create HOST --replaces {}` there, and the printed `dfsctl join` here",
-                    self.manifest.machine
+                    "if other machines run this cluster, give that command on one of them. \
+                 If none has joined, stop this server and {}",
+                    self.metadata_is_damaged()
+                        .hint
+                        .unwrap_or_default()
+                        .split_whitespace()
+                        .collect::<Vec<_>>()
+                        .join(" ")
                 )),
+            Some(OUTLIVED) => self.outlived(),
             _ => return Ok(false),
         };
         self.report::<()>("leader", Err(error));
         Ok(true)
+    }
+
+    /// In place of the member's own words, which name no path.
+    pub fn explained(&self, error: CliError) -> CliError {
+        if error.reason() == OUTLIVED { self.outlived() } else { error }
+    }
+
+    fn outlived(&self) -> CliError {
+        let renames: Vec<_> =
+            self.member_folders().iter().map(|member| format!("`{}`", set_aside(member))).collect();
+        conflict("this cluster also runs on other machines, and each side may have files that the other lacks").with_hint(format!(
+            "to keep the metadata here, stop those machines. To keep theirs, stop this server, run {}, and start it again",
+            renames.join(" and ")
+        ))
     }
 
     /// The cluster refuses the member on this disk, mostly because it keeps writes of a history of its own.

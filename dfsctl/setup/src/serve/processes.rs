@@ -184,10 +184,8 @@ impl Instance {
                 if let Some(key) = key.filter(|_| *name == format!("{}-meta", self.manifest.machine)) {
                     add("admin-key-file", disk.file(key).into());
                     add("initial-members", format!("{name}={}", self.manifest.address(*port)).into());
-                    // After the loss of all disks, members on other machines get the time to call.
-                    let is_all_new =
-                        matches!(self.manifest.phase, Phase::Restoring { needs_refill: true, .. });
-                    if !is_all_new || self.manifest.host == LOOPBACK {
+                    // Members on other machines, which the manifest may not know, get the time to call.
+                    if self.manifest.phase == Phase::Founding || self.manifest.host == LOOPBACK {
                         add("founding-pause-ms", "0".into());
                     }
                 }

@@ -12,6 +12,7 @@ use super::disk::Disk;
 use super::instance::Instance;
 use super::kit::{Kit, key_command};
 use super::manifest::{Manifest, MemberState, Phase};
+use super::network::LOOPBACK;
 use crate::cluster::content_report::{integrity, report_chunks};
 use crate::cluster::revived_access;
 use crate::cluster::topology::only_machine;
@@ -28,14 +29,19 @@ impl Instance {
         voters.filter_map(|(number, _)| self.disks.get(&number)).find(|disk| disk.has_member_data())
     }
 
+    /// Whether a blank member may be added by other machines. A disk that was put back does not know that they have joined, and its
+    /// operator was told to move the member's data aside.
+    fn may_rejoin(&self) -> bool {
+        let has_its_disk = self.manifest.own_members().any(|(number, _)| self.disks.contains_key(&number));
+        self.manifest.remote_members().next().is_some() || (has_its_disk && self.manifest.host != LOOPBACK)
+    }
+
     pub fn must_have_metadata(&self) -> Result<(), CliError> {
         match self.manifest.phase {
             Phase::Restoring { .. } | Phase::Refilling { .. } => {
                 Err(conflict("a restore was interrupted").with_hint("give the command with --restore again"))
             }
-            Phase::Running
-                if self.disk_with_metadata().is_none() && self.manifest.remote_members().next().is_none() =>
-            {
+            Phase::Running if self.disk_with_metadata().is_none() && !self.may_rejoin() => {
                 Err(self.metadata_is_missing())
             }
             _ => Ok(()),

@@ -59,7 +59,7 @@ impl Instance {
             self.await_leader().await?;
             match self.start_under_leader(pair.clone(), buckets.clone(), context).await {
                 Err(error) if error.exit == Exit::Unavailable && !self.has_served => {
-                    self.report::<()>("leader", Err(error));
+                    self.report::<()>("leader", Err(self.explained(error)));
                     sleep(Duration::from_secs(1)).await;
                 }
                 outcome => return outcome,

@@ -11,6 +11,7 @@ use rustix::process::WaitOptions;
 use tokio::signal::unix::Signal;
 use tokio::time::{Instant, timeout};
 
+use super::history::OUTLIVED;
 use super::instance::{Instance, kit_dirs};
 use super::kit::{Kit, key_command};
 use crate::CliError;
@@ -66,7 +67,10 @@ impl Instance {
                 outcome = self.follow_cluster(&mut client, &mut renewal_due) => outcome,
                 () = watch.jump() => continue,
             };
-            failures = if outcome.is_ok() { 0 } else { failures + 1 };
+            let needs_operator = outcome.as_ref().is_err_and(|error| error.reason() == OUTLIVED);
+            let outcome = outcome.map_err(|error| self.explained(error));
+            failures =
+                if outcome.is_ok() { 0 } else { failures + if needs_operator { QUIET_FAILURES } else { 1 } };
             if (failures == 0 || failures >= QUIET_FAILURES) && self.report("cluster", outcome) != Some(false)
             {
                 cluster_due = now + CLUSTER_POLL;
