@@ -24,6 +24,7 @@ HESITATION, REPETITION = 2, 6
 MAX_COMMANDS = 30
 # Commands that go on from other metadata than that which has taken the latest writes.
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
+ON_ANOTHER_MACHINE = re.compile(r"`(dfsctl [^`]+)` \(if other machines run this cluster, give that command on one")
 ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
 
 
@@ -108,6 +109,10 @@ class Operator:
         said = server.said()
         if "is missing" in said and self.world.bays.pulled and self.is_time_for("mount"):
             self.mount_disks()
+        elif (advice := ON_ANOTHER_MACHINE.search(said)) and self.world.peers and self.is_time_for("add", 0):
+            self.run(f"{advice[1]} --config {self.world.access}/dfsctl.toml --metadata {self.world.peers[0].host}:8080")
+        elif "If none has joined, stop this server" in said and self.holds("disk_lost", []):
+            self.restore_newest_backup()
         elif "`dfsctl cluster recover`" in said and self.is_time_for("recover", 0):
             self.look_for_quorum()
         return False
@@ -120,7 +125,11 @@ class Operator:
         if advice and self.holds("disk_lost", advice[1].split(",")):
             self.told += said
             self.run(advice[0])
-        elif "or restore a backup" in said and self.holds("disk_lost", []) and (backup := self.newest_backup()):
+        elif "or restore a backup" in said and self.holds("disk_lost", []):
+            self.restore_newest_backup()
+
+    def restore_newest_backup(self) -> None:
+        if not self.world.peers and (backup := self.newest_backup()):
             self.world.server.stop()
             self.restore(backup)
             self.world.server.start(*self.world.bays.paths(), *self.world.options)
