@@ -110,7 +110,7 @@ class Operator:
         if "is missing" in said and self.world.bays.pulled and self.is_time_for("mount"):
             self.mount_disks()
         elif (advice := ON_ANOTHER_MACHINE.search(said)) and self.world.peers and self.is_time_for("add", 0):
-            self.run(f"{advice[1]} --config {self.world.access}/dfsctl.toml --metadata {self.world.peers[0].host}:8080")
+            self.run(f"{advice[1]} --config {self.world.config_for(self.world.peers[0])}")
         elif "If none has joined, stop this server" in said and self.holds("disk_lost", []):
             self.restore_newest_backup()
         elif "`dfsctl cluster recover`" in said and self.is_time_for("recover", 0):

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 import shutil
 import ssl
 import urllib.request
@@ -60,6 +61,12 @@ class World:
             shutil.copy(self.settings() / name, self.access)
         if not hasattr(self, "client"):
             self.client = Client(HOST, Path(shutil.copy(self.access / "ca.pem", "first-ca.pem")).absolute())
+
+    def config_for(self, peer: Peer) -> Path:
+        """An administrator's, which names only that machine's member."""
+        text, file = (self.access / "dfsctl.toml").read_text(), self.access / f"{peer.name}.toml"
+        file.write_text(re.sub(r"(?m)^metadata = .*$", f'metadata = ["{peer.host}:8080"]', text))
+        return file
 
     def settings(self) -> Path:
         """The folder that `serve` has written last."""
