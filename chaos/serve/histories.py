@@ -210,7 +210,7 @@ def and_the_other_members_are_away():
 
 def put_back_or_restored_beside_healthy_machines():
     make_network()
-    fresh("a")
+    fresh("a", "b", "c")
     host = ("--host", f"main={HOST}")
     server, ledger = serve("a", *host), Ledger("a")
     put(ledger, 2)

@@ -7,6 +7,8 @@ use std::time::Duration;
 use dfs_client::{Client, DfsError, v1};
 use dfs_proto::history::Standing;
 use dfs_transfer::backup::{Backup, BackupFolder};
+use dfs_types::NodeId;
+use transport::{Dialer, Expect, Role, Tls};
 
 use super::instance::Instance;
 use super::manifest::{MemberState, Phase};
@@ -259,6 +261,30 @@ impl Instance {
         };
         self.report::<()>("leader", Err(error));
         Ok(true)
+    }
+
+    /// Several members here can be a quorum of a group from before other machines joined, if all disks were put back. Those machines
+    /// tell only the one that they still count as a member.
+    pub async fn must_not_be_outlived(&self, client: &Client) -> Result<(), CliError> {
+        if self.manifest.host == LOOPBACK || self.manifest.own_members().count() < 2 {
+            return Ok(());
+        }
+        let dialer = Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
+        for (_, member) in self.manifest.own_members().filter(|(number, _)| self.disks.contains_key(number)) {
+            let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
+            let address = self.manifest.address(member.port);
+            let Ok(got) = transport::probe(&dialer, &address, &expect, "/ready").await else { continue };
+            let is_outlived =
+                readiness::code(&serde_json::from_str(&got.body).unwrap_or_default(), "cluster")
+                    == Some(OUTLIVED);
+            // One that does not follow this group is claimed by this group itself.
+            let follows =
+                |one: &v1::Member| one.name == member.name && one.voter && one.reachable && !one.lagging;
+            if is_outlived && client.members().await.is_ok_and(|listed| listed.members.iter().any(follows)) {
+                return Err(self.outlived());
+            }
+        }
+        Ok(())
     }
 
     /// In place of the member's own words, which name no path.

@@ -26,7 +26,7 @@ const RENEWAL_POLL: Duration = Duration::from_secs(300);
 const QUIET_FAILURES: u32 = 8;
 
 impl Instance {
-    /// Never returns.
+    /// Returns only if other machines have outlived the metadata here.
     pub async fn keep_up(&mut self, mut hangup: Signal) -> Result<(), CliError> {
         let (mut cluster_due, mut renewal_due) = (Instant::now(), Instant::now());
         let (mut client, mut failures) = (None, 0);
@@ -67,6 +67,9 @@ impl Instance {
                 outcome = self.follow_cluster(&mut client, &mut renewal_due) => outcome,
                 () = watch.jump() => continue,
             };
+            if let Some(client) = &client {
+                self.must_not_be_outlived(client).await?;
+            }
             let needs_operator = outcome.as_ref().is_err_and(|error| error.reason() == OUTLIVED);
             let outcome = outcome.map_err(|error| self.explained(error));
             failures =

@@ -86,6 +86,14 @@ impl Greeter {
                 Some(_) if skipped(spans).any(|gap| gap.end > after_index) => {
                     self.claim(name, self.leads.load(Ordering::Relaxed)).await;
                 }
+                // Another group has added the server. It takes the claim only if that group is from before this member joined.
+                Some(_) if had.is_none() && hello.went_back && self.rivals.claims(name) => {
+                    self.claim(name, true).await
+                }
+                Some(_) if had.is_none() => {
+                    self.rivals.set_claim(name, self.leads.load(Ordering::Relaxed));
+                    self.record_fork(address, &hello, after_index).await;
+                }
                 _ => self.record_fork(address, &hello, after_index).await,
             }
             return Ok(Greeting { hello, is_forked: true });

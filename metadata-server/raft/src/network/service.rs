@@ -423,12 +423,13 @@ impl RaftRpc for RaftService {
         // A server that was a member here cannot claim this one: this history has gone on without it.
         let is_unknown =
             || local.state.former_members().is_ok_and(|former| !former.contains_key(name.as_str()));
-        if request.is_rival
+        let is_claimed = request.is_rival
             && caller_is_no_member
             && !fences_caller
             && membership.nodes().all(|(_, node)| node.name != name.as_str())
             && is_unknown()
-        {
+            && !guard.evidence.unknown_members.is_given_up(name.as_str());
+        if is_claimed {
             local.greeter.rivals.called_by(name.as_str());
         }
         let founding = local.state.founding();
@@ -460,7 +461,9 @@ impl RaftRpc for RaftService {
             feature_level: local.feature_level,
             caller_is_no_member,
             lineage: Some(lineage),
-            went_back: guard.evidence.went_back().is_some() || (guard.was_rolled_back && local.is_blank()),
+            went_back: is_claimed
+                || guard.evidence.went_back().is_some()
+                || (guard.was_rolled_back && local.is_blank()),
             fences_caller,
             knows_fork: !guard.evidence.forked().is_empty(),
             changed_index,

@@ -218,7 +218,8 @@ async fn put_back_to_when_it_was_alone(has_user_written: bool) {
     group.places.get_mut("m1").unwrap().dir = alone;
     group.start("m1").await;
     let request_id = vec![7; if has_user_written { 16 } else { 0 }].into();
-    group.propose(dfs_proto::v1::Command { request_id, ..tick(100) }).await;
+    let [put_bucket, _] = super::toy::bucket_life();
+    group.propose(dfs_proto::v1::Command { request_id, ..put_bucket }).await;
     group.start("m2").await;
     group.start("m3").await;
     until(|| group.at("m1").ensure_not_apart().is_err()).await;
