@@ -36,6 +36,8 @@ async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsErr
     signals.on_reload::<Settings>(watch, expiries, move |pem| {
         Ok(reloaded.replace(&pem.ca, &pem.cert, &pem.key)?)
     })?;
+    // A start that is refused makes no directory.
+    tls.must_be(transport::Role::ChunkServer, setup.node.as_str())?;
     let data_dir = PinnedDir::open_or_make(&setup.data_dir, 0o777)
         .map_err(|error| DfsError::new(ErrorCode::Io, format!("{}: {error}", setup.data_dir.display())))?;
     setup.data_dir = data_dir.leak().path().to_owned();
