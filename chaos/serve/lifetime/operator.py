@@ -24,7 +24,8 @@ HESITATION, REPETITION = 2, 6
 MAX_COMMANDS = 30
 # Commands that go on from other metadata than that which has taken the latest writes.
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
-ON_ANOTHER_MACHINE = re.compile(r"`(dfsctl [^`]+)` \(if other machines run this cluster, give that command on one")
+WAITING_MEMBER = re.compile(r"waits for `(dfsctl cluster members add [^`]+)`")
+SET_ASIDE = re.compile(r"stop this server, run (`mv .*?`), and start it again")
 ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
 
 
@@ -109,8 +110,8 @@ class Operator:
         said = server.said()
         if "is missing" in said and self.world.bays.pulled and self.is_time_for("mount"):
             self.mount_disks()
-        elif (advice := ON_ANOTHER_MACHINE.search(said)) and self.world.peers and self.is_time_for("add", 0):
-            self.run(f"{advice[1]} --config {self.world.config_for(self.world.peers[0])}")
+        elif self.heed_log():
+            pass
         elif "If none has joined, stop this server" in said and self.holds("disk_lost", []):
             self.restore_newest_backup()
         elif "`dfsctl cluster recover`" in said and self.is_time_for("recover", 0):
@@ -143,7 +144,7 @@ class Operator:
 
     def answer_refusal(self, said: str) -> None:
         said = said[said.rfind("\ndfsctl: ") + 1 :]
-        if self.mount_disks():
+        if self.mount_disks() or self.heed_log():
             return
         if lines := command_lines(said):
             return self.follow(lines)
@@ -177,6 +178,8 @@ class Operator:
     def restore(self, source: list[str]) -> None:
         """They want this backup, so they move aside what the refusals name."""
         while not (outcome := self.try_restore(source))[0]:
+            if self.world.peers and (lines := command_lines(outcome[1])):
+                return self.follow(lines)
             folder = re.search(r"(/\S+) has metadata", outcome[1])
             if not folder or "rename" not in outcome[1]:
                 raise DeadEnd(f"the restore fails: {one_line(outcome[1])}")
@@ -202,8 +205,11 @@ class Operator:
             if time.monotonic() > deadline:
                 raise DeadEnd(f"the check stays at: {state or 'no response'}")
             quiet = quiet + 1 if problems == [] and not self.mount_disks() else 0
-            if problems is None and self.is_time_for("recover"):
-                self.answer_error(world.last_error)
+            if self.heed_log():
+                continue
+            if problems is None and self.is_time_for("recover") and not self.free_space(world.last_error):
+                if "part of no cluster" not in world.last_error or not self.add_member_elsewhere():
+                    self.look_for_quorum()
             for problem in problems or []:
                 if self.is_time_for(problem["code"] + str([step["targets"] for step in problem["steps"]])):
                     self.take_steps(problem)
@@ -212,20 +218,41 @@ class Operator:
                     break
             time.sleep(0.4)
 
-    def answer_error(self, said: str) -> None:
-        if '"reason":"member_outlived"' in said and "move its data directory aside" in said:
-            self.yield_to_other_machines()
-        elif not self.free_space(said):
-            self.look_for_quorum()
+    def heed_log(self) -> bool:
+        """Whether `serve` has named a way back to the other machines."""
+        world, said = self.world, self.world.server.said()
+        if not world.peers:
+            return False
+        if (advice := SET_ASIDE.search(said)) and self.is_time_for("set aside", 0):
+            world.server.stop()
+            self.has_changed_history = True
+            for line in re.findall(r"`([^`]+)`", advice[1]):
+                self.run(line)
+            world.server.start(*world.bays.paths(), *world.options)
+            return True
+        if "take its line from the file of another metadata server" in said:
+            self.take_keys_from(world.peers[0].master_keys())
+        if not world.server.is_ready() and "if other machines run this cluster, give that command" in said:
+            self.add_member_elsewhere()
+        return False
 
-    def yield_to_other_machines(self) -> None:
+    def add_member_elsewhere(self) -> bool:
+        """The command in the log gets no response on this machine."""
         world = self.world
-        world.server.stop()
-        self.has_changed_history = True
-        for folder in [path / "metadata/member" for path in world.bays.paths()]:
-            if folder.exists():
-                self.run(f"mv {folder} {folder}.aside-{time.monotonic_ns()}")
-        self.start()
+        if not world.peers or not (commands := WAITING_MEMBER.findall(world.server.said())):
+            return False
+        if self.is_time_for("add", 0):
+            self.run(f"{commands[-1]} --config {world.config_for(world.peers[0])}")
+        return True
+
+    def take_keys_from(self, lines: list[str]) -> None:
+        world = self.world
+        kits = [Path(kit) for kit in world.options[1:]] or [p / "metadata/recovery-kit" for p in world.bays.paths()]
+        for file in [kit / "master.key" for kit in kits if kit.exists()]:
+            own = file.read_text().split()
+            if missing := [line for line in lines if line not in own]:
+                note("operator: copies master keys from another machine")
+                file.write_text("\n".join(own + missing) + "\n")
 
     def restart(self) -> None:
         note("operator: restarts serve")

@@ -83,6 +83,9 @@ class Peer:
         if self.join.wait(180) != 0:
             raise BrokenPromise(f"{self.name} cannot join: {one_line((self.home / 'join.log').read_text())}")
 
+    def master_keys(self) -> list[str]:
+        return run(*self.enter, "cat", f"/etc/dfs/{self.name}-meta/master.key", text=True).split()
+
     def renew(self) -> None:
         """What dfs-renew.timer does."""
         attempt(*self.enter, DFSCTL, "pki", "renew", seconds=15)
