@@ -232,6 +232,8 @@ class Operator:
             return True
         if "take its line from the file of another metadata server" in said:
             self.take_keys_from(world.peers[0].master_keys())
+            if not world.server.runs():
+                return True
         if not world.server.is_ready() and "if other machines run this cluster, give that command" in said:
             self.add_member_elsewhere()
         return False
@@ -242,7 +244,8 @@ class Operator:
         if not world.peers or not (commands := WAITING_MEMBER.findall(world.server.said())):
             return False
         if self.is_time_for("add", 0):
-            self.run(f"{commands[-1]} --config {world.config_for(world.peers[0])}")
+            # It waits for the member, whose log may meanwhile ask for more.
+            self.run(f"timeout 15 {commands[-1]} --config {world.config_for(world.peers[0])}")
         return True
 
     def take_keys_from(self, lines: list[str]) -> None:
