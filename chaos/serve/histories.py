@@ -171,6 +171,13 @@ def only_one_of_four_disks_is_newer():
     server.stop()
 
 
+def are_three():
+    """A member that has set its data aside waits for the operator."""
+    if "members add main-meta" in str((findings() or {}).get("member_waits")):
+        dfsctl("cluster members add main-meta", code=None)
+    return len(voters()) == 3
+
+
 @contextmanager
 def grown_and_put_back(*folders):
     fresh(*folders)
@@ -186,7 +193,7 @@ def grown_and_put_back(*folders):
     copy("a.old", "a")
     yield ledger
     server = serve(*folders)
-    until("three members", lambda: len(voters()) == 3)
+    until("three members", are_three)
     dfsctl("cluster end-recovery")
     time.sleep(COLLECTION_SECONDS)
     ledger.verify()
@@ -206,6 +213,28 @@ def and_the_other_members_are_away():
         assert "main-disk3-meta" in str(found) and "recovery_open" not in found, found
         time.sleep(COLLECTION_SECONDS)
         server.stop()
+
+
+def first_disk_from_before_a_restore_and_the_growth():
+    ledger = older_and_newer("a", "b", copied="a")
+    fresh("c", "a/metadata/member")
+    dfsctl("serve a b --restore b/metadata/backup")
+    server = serve("a", "b", "c")
+    dfsctl("cluster end-recovery")
+    until("three members", lambda: len(voters()) == 3)
+    healthy()
+    server.stop()
+
+    copy("a.old", "a")
+    server = serve("a", "b", "c")
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    rename = until("the way out", lambda: re.search(r"`(mv [^`]*)`", server.log.read_text()))[1]
+    server.stop()
+    follow(rename)
+    server = serve("a", "b", "c")
+    until("three members", are_three)
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    server.stop()
 
 
 def put_back_or_restored_beside_healthy_machines():
@@ -281,5 +310,6 @@ run_cases(
     only_one_of_four_disks_is_newer,
     first_member_back_to_when_it_was_alone,
     and_the_other_members_are_away,
+    first_disk_from_before_a_restore_and_the_growth,
     put_back_or_restored_beside_healthy_machines,
 )

@@ -7,11 +7,9 @@ use std::time::Duration;
 use dfs_client::{Client, DfsError, v1};
 use dfs_proto::history::Standing;
 use dfs_transfer::backup::{Backup, BackupFolder};
-use dfs_types::NodeId;
-use transport::{Dialer, Expect, Role, Tls};
 
 use super::instance::Instance;
-use super::manifest::{MemberState, Phase};
+use super::manifest::{MemberRecord, MemberState, Phase};
 use super::network::LOOPBACK;
 use super::start::Poll;
 use crate::dev::conflict;
@@ -220,11 +218,15 @@ impl Instance {
 
     /// Acts on the `/ready` of the only voter here, if it will not lead. Returns whether the operator was told why. An error ends the
     /// start or the restore.
-    pub fn heed_lone_member(&mut self, ready: &str) -> Result<bool, CliError> {
+    pub fn heed_lone_member(&mut self, member: &MemberRecord, ready: &str) -> Result<bool, CliError> {
         let body = serde_json::from_str(ready).unwrap_or_default();
         let (code, said) =
             (readiness::code(&body, "cluster"), body["reasons"]["cluster"].as_str().unwrap_or_default());
-        if self.manifest.own_members().filter(|(_, member)| member.state == MemberState::Voter).count() != 1 {
+        let voters = self.manifest.own_members().filter(|(_, own)| own.state == MemberState::Voter);
+        if member.state != MemberState::Voter
+            || voters.count() != 1
+            || self.manifest.remote_members().next().is_some()
+        {
             return Ok(false);
         }
         let is_restoring = matches!(self.manifest.phase, Phase::Restoring { .. });
@@ -269,14 +271,9 @@ impl Instance {
         if self.manifest.host == LOOPBACK || self.manifest.own_members().count() < 2 {
             return Ok(());
         }
-        let dialer = Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
-        for (_, member) in self.manifest.own_members().filter(|(number, _)| self.disks.contains_key(number)) {
-            let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
-            let address = self.manifest.address(member.port);
-            let Ok(got) = transport::probe(&dialer, &address, &expect, "/ready").await else { continue };
-            let is_outlived =
-                readiness::code(&serde_json::from_str(&got.body).unwrap_or_default(), "cluster")
-                    == Some(OUTLIVED);
+        for (member, _, ready) in self.probe_members().await.unwrap_or_default() {
+            let is_outlived = readiness::code(&serde_json::from_str(&ready).unwrap_or_default(), "cluster")
+                == Some(OUTLIVED);
             // One that does not follow this group is claimed by this group itself.
             let follows =
                 |one: &v1::Member| one.name == member.name && one.voter && one.reachable && !one.lagging;

@@ -8,6 +8,7 @@ use dfs_client::v1::ServerRole;
 use dfs_client::{Client, ErrorCode};
 use dfs_types::NodeId;
 use dfsctl_kit::machine_config::ServeNote;
+use futures::future::join_all;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep};
 use transport::probe::own_address;
@@ -16,7 +17,7 @@ use transport::{Dialer, Expect, Role, Tls};
 use super::files::{CA_PLACEHOLDER, ca_line};
 use super::first_buckets::FirstBuckets;
 use super::instance::Instance;
-use super::manifest::{MemberState, Phase};
+use super::manifest::{MemberRecord, MemberState, Phase};
 use super::root_key::{self, RootKey};
 use crate::http_environment::without_http_lines;
 use crate::{CliError, Context, Exit, text_file};
@@ -207,7 +208,6 @@ impl Instance {
 
     /// Starts the members. It waits without a limit: a disk may be mounted yet, and `dfsctl cluster recover` needs them running.
     pub async fn await_leader(&mut self) -> Result<(), CliError> {
-        let dialer = Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
         let poll = Poll::begin();
         self.run_servers(ServerRole::Metadata)?;
         if self.manifest.remote_members().next().is_some() {
@@ -215,17 +215,11 @@ impl Instance {
         }
         loop {
             let mut is_explained = false;
-            let members: Vec<_> = self.manifest.own_members().map(|(_, member)| member.clone()).collect();
-            for member in members {
-                let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
-                let address = own_address((self.listen_ip(), member.port).into()).to_string();
-                match transport::probe(&dialer, &address, &expect, "/ready").await {
-                    Ok(got) if got.status == Some(200) => return Ok(()),
-                    Ok(got) if member.state == MemberState::Voter => {
-                        is_explained |= self.heed_lone_member(&got.body)?
-                    }
-                    _ => {}
+            for (member, status, body) in self.probe_members().await? {
+                if status == Some(200) {
+                    return Ok(());
                 }
+                is_explained |= self.heed_lone_member(&member, &body)?;
             }
             self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;
             if poll.is_late() && !is_explained {
@@ -241,6 +235,21 @@ impl Instance {
             }
             poll.wait().await;
         }
+    }
+
+    /// The status and the body of `/ready`, of each member here that responds.
+    pub async fn probe_members(&self) -> Result<Vec<(MemberRecord, Option<u16>, String)>, CliError> {
+        let dialer = &Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
+        let mut probes = Vec::new();
+        for (_, member) in self.manifest.own_members() {
+            let expect = Expect::server(Role::MetadataServer, NodeId::new(member.name.as_str())?);
+            let address = own_address((self.listen_ip(), member.port).into()).to_string();
+            probes.push(async move {
+                let got = transport::probe(dialer, &address, &expect, "/ready").await.ok()?;
+                Some((member.clone(), got.status, got.body))
+            });
+        }
+        Ok(join_all(probes).await.into_iter().flatten().collect())
     }
 
     /// One server that ends may have a bad disk. If all do, a setting is wrong.

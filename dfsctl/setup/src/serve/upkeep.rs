@@ -67,8 +67,14 @@ impl Instance {
                 outcome = self.follow_cluster(&mut client, &mut renewal_due) => outcome,
                 () = watch.jump() => continue,
             };
-            if let Some(client) = &client {
-                self.must_not_be_outlived(client).await?;
+            match &client {
+                Some(client) => self.must_not_be_outlived(client).await?,
+                None => {
+                    for (member, _, ready) in self.probe_members().await.unwrap_or_default() {
+                        let heeded = self.heed_lone_member(&member, &ready);
+                        self.report("member", heeded);
+                    }
+                }
             }
             let needs_operator = outcome.as_ref().is_err_and(|error| error.reason() == OUTLIVED);
             let outcome = outcome.map_err(|error| self.explained(error));

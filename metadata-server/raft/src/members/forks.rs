@@ -86,19 +86,20 @@ impl Greeter {
                 Some(_) if skipped(spans).any(|gap| gap.end > after_index) => {
                     self.claim(name, self.leads.load(Ordering::Relaxed)).await;
                 }
-                // Another group has added the server. It takes the claim only if that group is from before this member joined.
-                Some(_) if had.is_none() && hello.went_back && self.rivals.claims(name) => {
-                    self.claim(name, true).await
+                // It has a raft id that this group does not know. It takes a claim only if its history is from before this member
+                // joined, and its next response tells.
+                Some(_) if had.is_none() && !self.rivals.claims(name) => {
+                    _ = self.rivals.set_claim(name, true)
                 }
-                Some(_) if had.is_none() => {
-                    self.rivals.set_claim(name, self.leads.load(Ordering::Relaxed));
-                    self.record_fork(address, &hello, after_index).await;
-                }
+                Some(_) if had.is_none() && hello.went_back => self.claim(name, true).await,
                 _ => self.record_fork(address, &hello, after_index).await,
             }
             return Ok(Greeting { hello, is_forked: true });
         }
-        self.rivals.set_claim(name, false);
+        // A raft id that a recovery has left behind, and that asks none of this group.
+        let is_fenced = state.fence().is_ok_and(|fence| fence.raft_ids.contains(&hello.raft_id));
+        self.rivals
+            .set_claim(name, is_fenced && hello.caller_is_no_member && fork_with(state, &hello).is_some());
         guard.forget_forks(|member| member == name).await;
         if let Some(lineage) = hello.lineage.as_ref().filter(|_| is_related()) {
             guard.look_for_stale_tail(name, &lineage.spans).await;
