@@ -36,7 +36,9 @@ def unmount(disk):
 def await_repair(disk, members):
     until("the new disk to be taken", Path(disk, "IDENTITY").exists)
     until("all members", lambda: len(voters()) == members, pause=0.5)
-    until("all copies", lambda: dfsctl("cluster check"), pause=0.5, tolerated=AssertionError)
+    until("no problem", lambda: dfsctl("cluster check"), pause=0.5, tolerated=AssertionError)
+    # What repair can mend is no problem.
+    until("all copies", lambda: dfsctl_json("cluster fsck", code=None).get("files_lacking_copies") == 0, pause=0.5)
 
 
 def three_disks():
