@@ -10,6 +10,7 @@ mod fair_shares;
 mod network;
 mod permit;
 mod rate_limit;
+mod resources;
 mod wildcard;
 
 pub use allocator::keep_freed_memory;
@@ -20,4 +21,5 @@ pub use fair_limiter::FairLimiter;
 pub use network::network_of;
 pub use permit::{Permit, holding};
 pub use rate_limit::{RateLimit, Reservation};
+pub use resources::Resources;
 pub use wildcard::{bindable_address, bindable_ip};
