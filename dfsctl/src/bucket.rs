@@ -120,6 +120,9 @@ enum BucketCommand {
     Rm {
         #[arg(value_parser = flag_values::bucket)]
         name: String,
+        /// Also delete the deleted files that it still keeps, for good. Needs feature level 12
+        #[arg(long)]
+        purge_trash: bool,
     },
 }
 
@@ -394,10 +397,14 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Lifecycle(args) => lifecycle::run(args, context).await,
         BucketCommand::Cors(args) => cors::run(args, context).await,
         BucketCommand::Notify(args) => notifications::run(args, context).await,
-        BucketCommand::Rm { name } => {
-            let done = match client.delete_bucket(&name).await {
+        BucketCommand::Rm { name, purge_trash } => {
+            let deleted = match purge_trash {
+                true => client.delete_bucket_with_trash(&name).await,
+                false => client.delete_bucket(&name).await,
+            };
+            let done = match deleted {
                 Err(error) if error.code == ErrorCode::BucketNotEmpty => {
-                    let hint = what_is_left(&client, &name).await;
+                    let hint = what_is_left(&client, &name, purge_trash).await;
                     return Err(CliError::from(error).with_hint(hint));
                 }
                 done => done?,
@@ -417,12 +424,17 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
 
 /// What to know before a bucket is emptied. The cluster's own message is about the first name in the bucket. If that file
 /// was deleted, it does not say that there are others, which nobody deleted.
-async fn what_is_left(client: &Client, name: &str) -> String {
+async fn what_is_left(client: &Client, name: &str, purge_trash: bool) -> String {
     let usage = client.bucket(name).await.ok().and_then(|bucket| bucket.usage);
     let current =
         usage.filter(|usage| !usage.counting).and_then(|usage| usage.stored).map(|stored| stored.files);
     let left = match current {
-        Some(0) => "all files in it are deleted, and are kept for a while".to_owned(),
+        Some(0) if purge_trash => {
+            "all files in it are deleted, but --purge-trash needs feature level 12 and the right to purge every file".to_owned()
+        }
+        Some(0) => format!(
+            "all files in it are deleted, and are kept for a while: `dfsctl bucket rm --purge-trash {name}` removes it with them"
+        ),
         Some(count) => format!("files in it that nobody has deleted: {count}"),
         None => format!("`dfsctl ls -r dfs://{name}/` shows the files in it that nobody has deleted"),
     };

@@ -28,7 +28,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
          dfsctl bucket policy photos --clear",
     ),
     (&["bucket", "unshare"], "dfsctl bucket unshare photos ann"),
-    (&["bucket", "rm"], "dfsctl bucket rm photos"),
+    (&["bucket", "rm"], "dfsctl bucket rm photos\n  dfsctl bucket rm --purge-trash photos"),
     (&["share", "ls"], "dfsctl share ls\n  dfsctl share ls dfs://photos/\n  dfsctl share ls --user ann"),
     (&["share", "rm"], "dfsctl share rm dfs://photos/a.jpg"),
     (&["upload", "ls"], "dfsctl upload ls dfs://photos/\n  dfsctl upload ls --long dfs://photos/2026/"),

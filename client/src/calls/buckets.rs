@@ -98,7 +98,22 @@ impl Client {
 
     /// Removes an empty bucket; `bucket_not_empty` otherwise.
     pub async fn delete_bucket(&self, name: &str) -> Result<v1::DeleteBucketResponse> {
-        let build = |mutation| v1::DeleteBucketRequest { mutation: Some(mutation), name: name.to_owned() };
+        self.remove_bucket(name, false).await
+    }
+
+    /// Removes a bucket together with the deleted files that it still keeps. `bucket_not_empty` if it has files, past versions or
+    /// delete markers. Deleted files are refused too below feature level 12, and unless the caller may purge every key.
+    pub async fn delete_bucket_with_trash(&self, name: &str) -> Result<v1::DeleteBucketResponse> {
+        self.remove_bucket(name, true).await
+    }
+
+    async fn remove_bucket(&self, name: &str, purge_trash: bool) -> Result<v1::DeleteBucketResponse> {
+        let build = |mutation| v1::DeleteBucketRequest {
+            mutation: Some(mutation),
+            name: name.to_owned(),
+            purge_trash,
+            unchanged_since: 0,
+        };
         self.change(build).await
     }
 }

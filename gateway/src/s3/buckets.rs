@@ -184,7 +184,8 @@ pub async fn location(request: &Request) -> Result<Response, S3Error> {
 pub async fn delete(request: &Request) -> Result<Response, S3Error> {
     let (client, name) = (request.client(), request.address.bucket.as_str());
     let bucket = client.bucket(name).await?;
-    match client.delete_bucket(name).await {
+    match client.delete_bucket_with_trash(name).await {
+        // The trash is refused too below feature level 12, and where a policy decides for each key who may purge it.
         Err(error) if error.code == ErrorCode::BucketNotEmpty => {
             // If something is in the way, what is only kept for a while stays too.
             match bucket.versioning() {

@@ -234,10 +234,19 @@ fn credentials(kv: &dyn KvRead) -> Found {
 fn names(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
     let heads = all::<Heads>(kv)?;
     same("files", counters.files, heads.iter().filter(|(_, head)| !head.deleted).count())?;
+    let dropping = all::<Dropping>(kv)?;
     let mut named = BTreeSet::new();
     for ((bucket, Tail(key)), head) in &heads {
         let file_id = FileId::from_slice(&head.file_id).map_err(|error| error.to_string())?;
-        hold(one::<Buckets>(kv, bucket)?.is_some(), || format!("head {key:?} is in no bucket"))?;
+        let will_reach = |row: &v1::DroppingRow| {
+            row.kind() == v1::DroppingKind::Trash
+                && row.id.as_ref() == bucket.as_bytes()
+                && row.after_key < *key
+        };
+        let is_queued = head.deleted && !head.marker && dropping.iter().any(|(_, row)| will_reach(row));
+        hold(one::<Buckets>(kv, bucket)?.is_some() != is_queued, || {
+            format!("head {key:?} must be either in a bucket or queued for purging")
+        })?;
         let file = one::<Files>(kv, &file_id)?.ok_or_else(|| format!("head {key:?} names no file"))?;
         let right = file.bucket_id.as_ref() == bucket.as_bytes() && file.key == *key;
         hold(right && !file.detached && !file.purged, || format!("file {file_id} is not at {key:?}"))?;
@@ -292,7 +301,6 @@ fn names(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
     }
     hold(all::<Expiries>(kv)?.len() == expiring, || "expiry rows of no version".into())?;
     hold(all::<PastVersions>(kv)?.len() == past, || "past versions that are none".into())?;
-    let dropping = all::<Dropping>(kv)?;
     for (file_id, file) in all::<Files>(kv)? {
         let count = versions.get(&file_id).copied().unwrap_or(0);
         hold(count == file.versions && count > 0, || {

@@ -417,7 +417,11 @@ pub fn set_bucket(name: &str, target: u32) -> Kind {
 }
 
 pub fn drop_bucket(name: &str) -> Kind {
-    Kind::DropBucket(v1::DropBucket { name: name.into() })
+    Kind::DropBucket(v1::DropBucket { name: name.into(), ..Default::default() })
+}
+
+pub fn drop_bucket_with_trash(name: &str) -> Kind {
+    Kind::DropBucket(v1::DropBucket { name: name.into(), purge_trash: true, unchanged_since: 0 })
 }
 
 pub fn put_inline(bucket: &[u8], key: &str, content: &[u8]) -> Kind {

@@ -97,7 +97,11 @@ pub async fn set_bucket(
     params(("name" = String, Path, description = "bucket name")),
     responses((status = 200, description = "Deleted.", body = BucketDeleted), OfBucketDelete))]
 pub async fn delete_bucket(Plain(asked): Plain, InPath(name): InPath<BucketName>) -> Answer<BucketDeleted> {
-    let request = v1::DeleteBucketRequest { mutation: asked.new_mutation(), name: name.to_string() };
+    let request = v1::DeleteBucketRequest {
+        mutation: asked.new_mutation(),
+        name: name.to_string(),
+        ..Default::default()
+    };
     let done = asked.call(request).await?;
     Ok(Json(BucketDeleted::new(name.to_string(), &done)))
 }

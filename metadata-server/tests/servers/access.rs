@@ -184,7 +184,7 @@ async fn roles_and_tenants() {
     }
     let stolen = v1::PutInlineRequest { mutation: mutation(), ..put };
     assert_eq!(code(bob.put_inline(stolen).await), ErrorCode::BucketNotFound);
-    let delete = v1::DeleteBucketRequest { mutation: mutation(), name: "anns".into() };
+    let delete = v1::DeleteBucketRequest { mutation: mutation(), name: "anns".into(), ..Default::default() };
     assert_eq!(code(bob.delete_bucket(delete).await), ErrorCode::BucketNotFound);
 
     // Operations that only an administrator may use.

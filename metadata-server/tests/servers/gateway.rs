@@ -480,7 +480,7 @@ async fn a_ticket_for_one_change_of_a_bucket_is_good_for_no_other() {
         let suspend =
             v1::SetBucketRequest { mutation: mutation(), name: name(), versioning, ..Default::default() };
         assert_eq!(code(gateway.set_bucket(suspend).await), ErrorCode::PermissionDenied);
-        let delete = v1::DeleteBucketRequest { mutation: mutation(), name: name() };
+        let delete = v1::DeleteBucketRequest { mutation: mutation(), name: name(), ..Default::default() };
         assert_eq!(code(gateway.delete_bucket(delete).await), ErrorCode::PermissionDenied);
     }
     server.stop().await;

@@ -237,7 +237,8 @@ async fn the_key_of_a_deleted_bucket_leaves_the_servers_files() {
     let server = TestServer::start_with(|settings| settings.erase_delay_ms = Some(10)).await;
     let mut admin = server.admin();
     bucket(&mut admin, "short").await;
-    let request = v1::DeleteBucketRequest { mutation: mutation(), name: "short".into() };
+    let request =
+        v1::DeleteBucketRequest { mutation: mutation(), name: "short".into(), ..Default::default() };
     let deleted = admin.delete_bucket(request).await.unwrap().into_inner();
     assert!(deleted.erased_unix_ms > 0);
     let done = eventually("the key is erased", || {

@@ -260,7 +260,14 @@ async fn an_upload_whose_bucket_was_removed_is_not_found() {
     let mut admin = server.admin();
     bucket(&mut admin, "data").await;
     let upload_id = begin(&mut admin, "/data/file").await.upload_id;
-    admin.delete_bucket(v1::DeleteBucketRequest { mutation: mutation(), name: "data".into() }).await.unwrap();
+    admin
+        .delete_bucket(v1::DeleteBucketRequest {
+            mutation: mutation(),
+            name: "data".into(),
+            ..Default::default()
+        })
+        .await
+        .unwrap();
     bucket(&mut admin, "data").await;
     assert_eq!(
         code(admin.get_upload(v1::GetUploadRequest { upload_id, ..Default::default() }).await),

@@ -10,12 +10,7 @@ import { runOperation } from "./run.js";
 
 /** Whether it is gone. It throws only before it opens its own dialog, so a form can show the error. @param {string} name */
 export async function deleteBucket(name) {
-  try {
-    await call("DeleteBucket", { name });
-    return true;
-  } catch (error) {
-    if (!hasCode(error, "bucket_not_empty")) throw error;
-  }
+  if (await deleteIfEmpty({ name })) return true;
   const path = `/${name}/`;
   const { entries, position } = await firstPage(path);
   if (entries.length) throw new Error("this bucket still has files: move or delete them first");
@@ -23,19 +18,33 @@ export async function deleteBucket(name) {
     <p>This bucket has no files left, but its trash still has some. To delete the bucket, they and all their earlier versions are
       deleted for good. This cannot be undone.</p>`;
   if (!(await confirm(`Empty the trash of ${name}?`, "Empty trash and delete", effect))) return false;
-  const { isComplete } = await runOperation({
-    title: `Emptying the trash of ${name}`,
-    verb: "deleted for good",
-    items: [{ method: "PurgeTrash", request: { path, position, withMoved: true } }],
-  });
-  if (!isComplete) return false;
   try {
-    await call("DeleteBucket", { name });
+    if (!(await deleteIfEmpty({ name, purgeTrash: true, unchangedSince: position }))) {
+      // File by file: past versions and delete markers, and any trash below feature level 12.
+      const { isComplete } = await runOperation({
+        title: `Emptying the trash of ${name}`,
+        verb: "deleted for good",
+        items: [{ method: "PurgeTrash", request: { path, position, withMoved: true } }],
+      });
+      if (!isComplete) return false;
+      await call("DeleteBucket", { name });
+    }
     toast(`Bucket ${name} deleted`);
     return true;
   } catch (error) {
     toast(errorText(error), true);
     reloadViews();
+    return false;
+  }
+}
+
+/** False if the bucket is not empty. @param {Partial<dfs.DeleteBucketRequest>} request */
+async function deleteIfEmpty(request) {
+  try {
+    await call("DeleteBucket", request);
+    return true;
+  } catch (error) {
+    if (!hasCode(error, "bucket_not_empty")) throw error;
     return false;
   }
 }

@@ -3,7 +3,7 @@
 
 use dfs_types::{DfsError, Step};
 
-use super::{AccessRequest, Viewer, denied};
+use super::{AccessRequest, S3Action, Target, Viewer, denied};
 
 /// Why a request is refused that is otherwise allowed.
 pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
@@ -11,7 +11,11 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<Dfs
 }
 
 fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
-    let AccessRequest::Target(target, called) = request else { return None };
+    let (target, called) = match request {
+        AccessRequest::Target(target, called) => (target, called),
+        AccessRequest::PurgeTrash(bucket) => (Target::of(bucket), S3Action::DeleteObjectVersion),
+        _ => return None,
+    };
     let import = target.bucket.open_import()?;
     let is_importer = import.credential_id.as_ref() == viewer.credential().as_bytes() && !viewer.has_ticket();
     (called.is_of_file() && !called.reads() && !is_importer).then(|| {
@@ -29,7 +33,9 @@ fn by_prefix(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
         AccessRequest::Target(target, _) if target.goes_on && target.key.is_empty() => return None,
         AccessRequest::Target(target, _) => target.key,
         AccessRequest::Publication(_, row, _) => &row.key,
-        AccessRequest::Bucket(..) | AccessRequest::Permission(_, super::Action::Manage) => "",
+        AccessRequest::Bucket(..)
+        | AccessRequest::PurgeTrash(_)
+        | AccessRequest::Permission(_, super::Action::Manage) => "",
         AccessRequest::Operation(_)
         | AccessRequest::SeeBucket(_)
         | AccessRequest::Permission(..)

@@ -82,6 +82,7 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
         AccessRequest::ChangeHistory(target, called) => {
             permissions::act(kv, viewer, &target, RequiredRight::Action(Action::History), called)?
         }
+        AccessRequest::PurgeTrash(bucket) => permissions::purge_trash(kv, viewer, bucket)?,
         AccessRequest::Target(target, called) => match called.action() {
             Some(action) => {
                 permissions::act(kv, viewer, &target, RequiredRight::of(action, Some(called)), Some(called))?
@@ -127,6 +128,8 @@ pub enum AccessRequest<'a> {
     /// Whether the caller has all of [`Action::History`], and not only [`Actions::VERSIONS`]. It qualifies a request in the same
     /// way. A policy can allow it too, by the name that is given.
     ChangeHistory(Target<'a>, Option<S3Action>),
+    /// To purge all deleted files of the bucket, without a decision for each key.
+    PurgeTrash(&'a v1::BucketRow),
     /// Something with a file, a list or a setting, by the name that policies have for it.
     Target(Target<'a>, S3Action),
     /// To begin, continue or end a publication, with its version if it is of a file. That is to decide who may read it.

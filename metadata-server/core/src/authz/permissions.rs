@@ -92,6 +92,19 @@ pub(super) fn act(
     })
 }
 
+/// Only the caller's actions in the whole bucket allow this. What a policy allows or forbids depends on the key.
+pub(super) fn purge_trash(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+) -> Result<Decision, RowError> {
+    let called = S3Action::DeleteObjectVersion;
+    if Rules::of(kv, bucket)?.is_some_and(|rules| rules.deny_some_key(viewer, bucket, called)) {
+        return Ok(Decision::Deny(forbidden(bucket, called)));
+    }
+    act(kv, viewer, &Target::of(bucket), RequiredRight::Action(Action::History), None)
+}
+
 /// Whether the caller may know that a bucket exists. All who may do anything in it may know that.
 pub(super) fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Decision, RowError> {
     let mut allowed = usually_allowed(kv, viewer, bucket)?;

@@ -160,6 +160,20 @@ pub(super) fn holds(
     }
 }
 
+/// Whether a statement holds for the keys that it names, whichever these are. Only for actions whose conditions look neither at
+/// a prefix nor at tags.
+pub(super) fn holds_for_some_key(
+    statement: &v1::PolicyStatement,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+    called: S3Action,
+) -> bool {
+    let target = Target::of(bucket);
+    statement.principals.iter().any(|id| viewer.is_meant_by(id))
+        && names(&statement.actions, called)
+        && statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, &target, called))
+}
+
 /// Whether a statement names the resource, and its conditions are met.
 pub(super) fn applies(
     statement: &v1::PolicyStatement,

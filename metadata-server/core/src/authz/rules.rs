@@ -41,6 +41,11 @@ impl Rules {
                 && self.deny(viewer, target, S3Action::ListBucket))
     }
 
+    /// Whether the policy may forbid this for any key of the bucket.
+    pub(super) fn deny_some_key(&self, viewer: &Viewer, bucket: &v1::BucketRow, called: S3Action) -> bool {
+        self.statements().any(|one| one.denies && policies::holds_for_some_key(one, viewer, bucket, called))
+    }
+
     /// Adds the way out to a refusal that may be due to a missing TLS. Behind a proxy the caller cannot see that.
     pub(super) fn explain(&self, viewer: &Viewer, refusal: DfsError) -> DfsError {
         let mut conditions = self.statements().flat_map(|one| &one.conditions);

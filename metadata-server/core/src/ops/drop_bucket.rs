@@ -1,11 +1,11 @@
-//! DropBucket: removes a bucket. It must have no names left, deleted ones included. Uploads that were not committed do not
-//! keep it.
+//! DropBucket: removes a bucket. It must have no names left. Deleted ones count too, unless the caller gives up the trash: then
+//! their rows outlive the bucket until the dropping queue has purged them. Uploads that were not committed do not keep it.
 
 use dfs_proto::v1;
-use dfs_types::{ErrorCode, PrincipalId};
+use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
-use super::ctx::{Ctx, OpResult, refuse};
-use crate::authz::S3Action;
+use super::ctx::{Ctx, Fault, OpResult, refuse};
+use crate::authz::{AccessRequest, S3Action};
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rows::buckets::{Buckets, BucketsByName};
@@ -22,8 +22,8 @@ use crate::rows::websites::Websites;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check};
 use crate::rules::{
-    access_lists, bound_links, buckets, features, folder_moves, folder_shares, lower, permissions, usage,
-    versions,
+    access_lists, bound_links, buckets, features, feed, folder_moves, folder_shares, lower, permissions,
+    usage, versions,
 };
 
 pub(super) fn check(c: &v1::DropBucket) -> Check {
@@ -35,13 +35,20 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     let (id, bucket) = buckets::by_name(ctx, &c.name, S3Action::DeleteBucket)?;
     // Deleted files keep their names until their keep time is over, or until somebody purges them. Files that
     // lost their name to another one can expire without the bucket's row.
-    if let Some((_, head)) = rows::first::<Heads>(ctx.kv(), &id)? {
-        let message = if head.deleted {
-            format!("bucket {:?} has deleted files that are still kept: purge them first", c.name)
-        } else {
-            format!("bucket {:?} still has files", c.name)
-        };
-        return refuse(ErrorCode::BucketNotEmpty, message);
+    let first = rows::first::<Heads>(ctx.kv(), &id)?;
+    match &first {
+        None => {}
+        Some((_, head)) if !head.deleted => {
+            return refuse(ErrorCode::BucketNotEmpty, format!("bucket {:?} still has files", c.name));
+        }
+        Some(_) if c.purge_trash && ctx.feature_level()? >= features::RELEASE_0_12 => {
+            check_trash(ctx, c, id, &bucket)?;
+        }
+        Some(_) => {
+            let message =
+                format!("bucket {:?} has deleted files that are still kept: purge them first", c.name);
+            return refuse(ErrorCode::BucketNotEmpty, message);
+        }
     }
     ctx.delete::<Buckets>(&id);
     ctx.delete::<BucketsByName>(&Tail(c.name.clone()));
@@ -69,6 +76,10 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
         let kind = v1::DroppingKind::Bucket.into();
         versions::queue(ctx, v1::DroppingRow { kind, id: id.to_vec().into(), ..Default::default() });
     }
+    if first.is_some() {
+        let kind = v1::DroppingKind::Trash.into();
+        versions::queue(ctx, v1::DroppingRow { kind, id: id.to_vec().into(), ..Default::default() });
+    }
     permissions::drop_bucket(ctx, id)?;
     folder_moves::drop_bucket(ctx, id)?;
     bound_links::drop_bucket(ctx, id)?;
@@ -82,6 +93,31 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
         ctx.put::<DeletedKeys>(&Field, &v1::DeletedKeysRow { position });
     }
     Ok(v1::CommandResult::default())
+}
+
+/// Refuses unless all names of the bucket are in its trash, and the caller may purge them. It reads a few rows, however many
+/// names there are. A locked version is never in the trash, so it counts as stored.
+///
+/// Each refusal is `bucket_not_empty`, like that of an older cluster, so a client has one way to go on: key by key.
+fn check_trash(
+    ctx: &mut Ctx<'_>,
+    c: &v1::DropBucket,
+    id: BucketId,
+    bucket: &v1::BucketRow,
+) -> Result<(), Fault> {
+    let feed = feed::load(ctx, id)?;
+    let why = match usage::stored_versions(ctx, id)? {
+        None => "has deleted files, and its usage is still being counted: purge them first",
+        Some(1..) => "still has files, past versions or delete markers",
+        Some(0) if !ctx.authorize(AccessRequest::PurgeTrash(bucket))?.is_allowed() => {
+            "has deleted files that are still kept, and you may not purge them all at once: purge them first"
+        }
+        Some(0) if c.unchanged_since != 0 && feed.newest.max(feed.start) > c.unchanged_since => {
+            "has changed since it was listed: look at its trash again"
+        }
+        Some(0) => return Ok(()),
+    };
+    refuse(ErrorCode::BucketNotEmpty, format!("bucket {:?} {why}", c.name))
 }
 
 #[cfg(test)]

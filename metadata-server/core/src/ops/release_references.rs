@@ -1,5 +1,5 @@
-//! ReleaseReferences: one bounded step of taking manifests, purged files, ended multipart uploads and ended publications
-//! apart, oldest first. A chunk that loses its last reference gets into trash.
+//! ReleaseReferences: one bounded step of taking manifests, purged files, ended multipart uploads, ended publications and
+//! the trash of deleted buckets apart, oldest first. A chunk that loses its last reference gets into trash.
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
@@ -10,16 +10,17 @@ use crate::rights::Operation;
 use crate::rows::chunks::Chunks;
 use crate::rows::dropping::Dropping;
 use crate::rows::files::Files;
+use crate::rows::heads::Heads;
 use crate::rows::pages::{self, PageStarts, Pages};
 use crate::rows::parts::{Multiparts, Parts, listed};
 use crate::rows::uploads::Uploads;
 use crate::rows::versions::{Newest, Versions};
-use crate::rows::{self, ChunkKey, Kind, RowError};
+use crate::rows::{self, ChunkKey, Kind, RowError, Tail};
 use crate::rules::chunks::{drop_reference, settle};
 use crate::rules::features::RELEASE_0_2;
 use crate::rules::forms::{self, Check};
 use crate::rules::manifests::page_target;
-use crate::rules::versions::drop_version;
+use crate::rules::versions::{drop_version, file_of};
 use crate::rules::{lower, published, published_data, uploads};
 
 pub(super) fn check(c: &v1::ReleaseReferences) -> Check {
@@ -40,6 +41,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ReleaseReferences) -> OpResult {
             v1::DroppingKind::Parts => end_parts(ctx, row, left)?,
             v1::DroppingKind::Bucket => end_in_bucket(ctx, row, left)?,
             v1::DroppingKind::Publication => published_data::drop_piece(ctx, row)?,
+            v1::DroppingKind::Trash => drop_trash(ctx, row, left)?,
             v1::DroppingKind::Unspecified => {
                 return Err(RowError::inconsistent(Kind::Dropping, "kind").into());
             }
@@ -127,6 +129,31 @@ fn end_in_bucket(
     }
     let (ended, more) = published::end_in_bucket(ctx, bucket, left)?;
     Ok((open.len() + ended, more.then_some(row)))
+}
+
+/// Drops up to `left` versions of the deleted files of a bucket that is gone. A name goes with its last version. The versions keep
+/// their expiry rows until then, so they still go in time if an inconsistent row sets this work aside.
+fn drop_trash(
+    ctx: &mut Ctx<'_>,
+    mut row: v1::DroppingRow,
+    left: usize,
+) -> Result<(usize, Option<v1::DroppingRow>), Fault> {
+    let bucket = BucketId::from_slice(&row.id)?;
+    // From the first key, each step would pass the store's tombstones of all earlier steps.
+    let after = (!row.after_key.is_empty()).then(|| (bucket, Tail(row.after_key.clone())));
+    let mut used = 0;
+    for ((_, Tail(key)), head) in rows::scan::<Heads>(ctx.kv(), &bucket, after.as_ref(), left)? {
+        let most = left - used;
+        let dropped = drop_newest(ctx, file_of(&head)?, most)?;
+        if dropped < most {
+            row.after_key = key;
+        }
+        used += dropped.max(1);
+        if used == left {
+            return Ok((used, Some(row)));
+        }
+    }
+    Ok((used, None))
 }
 
 /// Drops up to `left` versions of a purged file. Returns how many, and the row if versions are left.

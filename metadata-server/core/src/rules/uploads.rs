@@ -87,7 +87,7 @@ pub(crate) fn end(ctx: &mut Ctx<'_>, id: UploadId, row: &v1::UploadRow) -> Resul
             id: id.to_vec().into(),
             realm_id: row.realm_id.clone(),
             target: crate::policy::reference_target(row.policy),
-            next: 0,
+            ..Default::default()
         };
         versions::queue(ctx, dropping);
     }

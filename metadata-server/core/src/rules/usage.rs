@@ -212,6 +212,15 @@ pub(crate) fn quotas_hold(ctx: &mut Ctx<'_>) -> Result<bool, RowError> {
     Ok(counted(ctx)? == Counted::All)
 }
 
+/// The number of a bucket's files, past versions and delete markers: all that S3 can list. It includes the past versions of a
+/// purged file until they are dropped. None: the versions from before feature level 3 are still being counted.
+pub(crate) fn stored_versions(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<Option<u64>, RowError> {
+    if !quotas_hold(ctx)? {
+        return Ok(None);
+    }
+    Ok(Some(Part::Stored.of(&change(ctx, Account::Bucket(bucket))?.now).files))
+}
+
 fn change<'c>(ctx: &'c mut Ctx<'_>, account: Account) -> Result<&'c mut Change, RowError> {
     if !ctx.usage.rows.contains_key(&account) {
         let row = match account {

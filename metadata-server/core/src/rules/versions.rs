@@ -445,7 +445,7 @@ fn drop_manifest_reference(ctx: &mut Ctx<'_>, id: UploadId, wanted: u32) -> Resu
                 id: id.to_vec().into(),
                 realm_id: manifest.realm_id,
                 target,
-                next: 0,
+                ..Default::default()
             },
         );
     }

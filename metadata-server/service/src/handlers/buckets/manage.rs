@@ -301,10 +301,13 @@ impl Session {
     ) -> Result<v1::DeleteBucketResponse, DfsError> {
         let name = BucketName::new(request.name.as_str())?;
         self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Delete))?;
+        // A ticket that is not good for the whole trash still deletes a bucket without one.
+        let purge_trash =
+            request.purge_trash && self.require_scope(ScopeRequest::PurgeTrash(name.as_str())).is_ok();
+        let command =
+            v1::DropBucket { name: name.to_string(), purge_trash, unchanged_since: request.unchanged_since };
         // The bucket is not looked up first, because a repeated call must get the stored answer although it is gone.
-        let result = self
-            .propose(&request.mutation, Kind::DropBucket(v1::DropBucket { name: name.to_string() }))
-            .await?;
+        let result = self.propose(&request.mutation, Kind::DropBucket(command)).await?;
         let erased = cluster_row(&self.local()?)?.feature_level >= ERASES_SINCE_LEVEL;
         let parts = self.parts();
         let postponed_ms = if parts.consensus.postpones_erasure() { MAX_ERASE_POSTPONEMENT_MS } else { 0 };
