@@ -373,6 +373,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::SYNC_ROLLBACK,
     serve::IP_FAMILIES,
     serve::CSI_PROVISIONER,
+    serve::EMPTIED_BUCKET,
     tutorial::TUTORIAL,
     typed_values::TYPED_VALUES,
     prove::PROVE,

@@ -132,12 +132,27 @@ pub const CSI_PROVISIONER: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const EMPTIED_BUCKET: Scenario = Scenario {
+    name: "emptied-bucket",
+    about: "A bucket with a large trash is deleted in one request and made again at once. The leader is killed during the purge, \
+            and all chunks go that no other bucket has.",
+    run: |_| {
+        let files = super::amount("CHAOS_DELETED_FILES", 3000, 100_000);
+        run_script_with("emptied_bucket.py", &[("CHAOS_DELETED_FILES", files.to_string())])
+    },
+    ..Scenario::DEFAULT
+};
+
 fn run_with_clock(script: &str) -> Result<()> {
     needs::file(clock::LIBRARY, "libfaketime")?;
     run_script(script)
 }
 
 fn run_script(script: &str) -> Result<()> {
+    run_script_with(script, &[])
+}
+
+fn run_script_with(script: &str, variables: &[(&str, String)]) -> Result<()> {
     needs::root()?;
     needs::program(&["ip"], "iproute2")?;
     needs::program(&["ps"], "procps")?;
@@ -155,6 +170,7 @@ fn run_script(script: &str) -> Result<()> {
                 .filter_map(|name| Some((name, std::env::var_os(name)?))),
         )
         .envs([("AWS_EC2_METADATA_DISABLED", "true"), ("PYTHONDONTWRITEBYTECODE", "1")])
+        .envs(variables.iter().cloned())
         .env("PYTHONPATH", chaos.join("python"))
         .env("DFSCTL", binaries()?.join("dfsctl"))
         .env("HOME", scratch.path().join("home"))

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use crate::authz::Action;
 use crate::query;
-use crate::rules::features::{FIRST, LATEST, RELEASE_0_2, RELEASE_0_3, RELEASE_0_6};
+use crate::rules::features::{FIRST, LATEST, RELEASE_0_2, RELEASE_0_3, RELEASE_0_6, RELEASE_0_12};
 use crate::testing::*;
 
 const KEEP_MS: u64 = 1000;
@@ -101,6 +101,10 @@ enum Op {
     Unpublish {
         nth: u8,
     },
+    /// The bucket is deleted with its trash, and made again under its name.
+    DropBucket {
+        deletes_files: bool,
+    },
     /// The last command of a user comes again, with the same request id.
     Retry,
 }
@@ -135,6 +139,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => (1u8..9).prop_map(|count| Op::ConvertReferences { count }),
         2 => (key(), 1u8..4).prop_map(|(key, profile)| Op::Publish { key, profile }),
         1 => (0u8..4).prop_map(|nth| Op::Unpublish { nth }),
+        2 => any::<bool>().prop_map(|deletes_files| Op::DropBucket { deletes_files }),
         2 => Just(Op::Retry),
     ]
 }
@@ -361,6 +366,7 @@ impl Run {
                     assert_eq!(self.user(Kind::Unpublish(c)).unwrap().count, 1);
                 }
             }
+            Op::DropBucket { deletes_files } => self.drop_bucket(*deletes_files),
             Op::Retry => {
                 if let Some((command, result)) = self.last.clone() {
                     let again = self.world.command(command);
@@ -404,6 +410,24 @@ impl Run {
             }
             None => assert_eq!(outcome.unwrap_err(), ErrorCode::NotFound),
         }
+    }
+
+    fn drop_bucket(&mut self, deletes_files: bool) {
+        if deletes_files {
+            (0..4).for_each(|k| self.delete(k));
+        }
+        let outcome = self.user(drop_bucket_with_trash("photos"));
+        let stays = |name: &Name| name.version.is_some() || self.level < RELEASE_0_12;
+        if self.model.names.values().any(stays) {
+            assert_eq!(outcome.unwrap_err(), ErrorCode::BucketNotEmpty);
+            return;
+        }
+        outcome.unwrap();
+        for name in std::mem::take(&mut self.model.names).into_values() {
+            self.model.files.remove(&name.file);
+        }
+        self.planned.clear();
+        self.bucket = self.user(bucket("photos", 3, KEEP_MS)).unwrap().created_id;
     }
 
     fn drop_version(&mut self, k: u8, nth: u8) {
@@ -664,6 +688,11 @@ proptest! {
         from in RELEASE_0_2..=LATEST, ops in prop::collection::vec(op(), 1..60)
     ) {
         follow_the_model(from, LATEST, &ops);
+    }
+
+    #[test]
+    fn random_histories_follow_the_model_at_the_latest_level(ops in prop::collection::vec(op(), 1..60)) {
+        follow_the_model(LATEST, LATEST, &ops);
     }
 
     /// During an upgrade members of release 0.1 apply the same log.

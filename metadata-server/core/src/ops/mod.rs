@@ -29,6 +29,8 @@ mod doubt_locations;
 #[cfg(test)]
 mod doubt_tests;
 mod drop_bucket;
+#[cfg(test)]
+mod drop_bucket_tests;
 mod drop_forms;
 mod drop_join_token;
 mod drop_lease;
