@@ -7,6 +7,7 @@ mod file_locks;
 mod folder_grants;
 mod folder_moves;
 mod identities;
+mod name_index;
 mod published;
 mod shared_bytes;
 mod shares;
@@ -84,6 +85,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     shared_bytes::check(kv)?;
     compression::check(kv)?;
     names(kv, &counters)?;
+    name_index::check(kv)?;
     published::published(kv)?;
     references(kv, &counters)?;
     parts(kv)?;

@@ -24,6 +24,7 @@ pub const LEADER: WorkerSet = WorkerSet {
         "convert",
         "domain-balance",
         "lifecycle",
+        "name-index",
         "notifications",
         REBALANCE_WORKER,
         "recode",

@@ -13,7 +13,7 @@ use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
     ended_shares, features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases,
-    opened_versions, requests, shares, usage, wrapped_keys,
+    name_index, opened_versions, requests, shares, usage, wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -182,6 +182,7 @@ fn attempt(
         file_locks::end_deleted(&mut ctx, tx)?;
         shares::settle(&mut ctx, kind)?;
         usage::settle(&mut ctx)?;
+        name_index::settle(&mut ctx)?;
         feed::record(&mut ctx, tx, kind, &result)?;
         let ended_shares = ended_shares::take(&mut ctx);
         let ended_shares = folder_moves::keep_ended(&mut ctx, kind, ended_shares)?;

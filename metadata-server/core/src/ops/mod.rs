@@ -51,6 +51,7 @@ mod hash_rows;
 mod identity_tests;
 #[cfg(test)]
 mod import_tests;
+pub(crate) mod index_names;
 mod link_identity;
 mod lock_file;
 mod move_folder;
@@ -386,6 +387,9 @@ operations! {
     RaiseCopies => raise_copies: never,
     SetAttributes => set_attributes: if_longer_root,
     SetWebsite => set_website: if_longer_website,
+  }
+  level 12 {
+    IndexNames => index_names: always,
   }
 }
 

@@ -9,7 +9,7 @@ use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rules::forms::{Check, invalid};
-use crate::rules::{default_copies, features, usage};
+use crate::rules::{default_copies, features, name_index, usage};
 
 pub(super) fn check(c: &v1::RaiseFeatureLevel) -> Check {
     if c.level > 0 { Ok(()) } else { Err(invalid("a feature level of 0")) }
@@ -42,6 +42,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RaiseFeatureLevel) -> OpResult {
     }
     if c.level == features::RELEASE_0_11 {
         row.default_copies = default_copies::of_nodes(ctx.kv())?;
+    }
+    if c.level == features::RELEASE_0_12 {
+        row.unindexed_from = name_index::first_to_index(ctx.kv())?;
     }
     ctx.put::<ClusterMeta>(&Field, &row);
     Ok(v1::CommandResult { count: 1, ..Default::default() })

@@ -1,5 +1,8 @@
 //! Lists the keys of a bucket. Keys with a common prefix can be folded into one entry, and then the keys behind
 //! that prefix are skipped, not read. Each call looks at a bounded number of rows and returns a cursor.
+//!
+//! A list scans the heads, which is the cheapest way while most of them are listed. Once it has left out more than it has
+//! listed, it takes the names from the name index and looks their heads up. So deleted names are skipped too.
 
 use bytes::Bytes;
 use dfs_proto::v1;
@@ -8,10 +11,12 @@ use dfs_types::limits::{MAX_CURSOR_BYTES, MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, DfsError, ErrorCode};
 
 use super::RowBudget;
+use super::name_index::indexed_heads;
 use crate::authz::Horizon;
 use crate::kv::KvRead;
 use crate::rows::heads::Heads;
 use crate::rows::{self, Pair, Part, RowError, Tail};
+use crate::rules::name_index;
 
 /// First byte of a cursor. The bytes of the key at which to go on follow.
 const CURSOR_FORMAT: u8 = 1;
@@ -77,25 +82,28 @@ fn list_bounded(
     let mut behind_full_page = None;
     while from < to {
         let left = bound - page.examined;
+        let left_out = page.examined as usize - page.entries.len();
+        let uses_index = left_out > page.entries.len()
+            && !params.include_deleted
+            && name_index::is_complete_below(kv, &to)?;
+        let scan = |limit| scan_heads(kv, (&from, &to), params, uses_index, limit);
         if left == 0 {
             // If no row follows, there is no next page, so there must be no cursor.
-            if !kv.scan(rows_space(), &from, &to, 1).map_err(rows::RowError::from)?.is_empty() {
+            if !scan(1)?.is_empty() {
                 page.next_cursor = behind_full_page.unwrap_or_else(|| write_cursor(&from[key_start..]));
             }
             break;
         }
         // The batches are small if keys are folded, because what was read behind a common prefix is of no use.
-        let mut batch = left.min(if params.delimiter.is_empty() { 256 } else { 32 }) as usize;
-        if page.examined as usize == page.entries.len() {
-            // No row was left out so far, so those for the page and one more will probably do.
-            batch = batch.min(limit + 1 - page.entries.len());
-        }
-        let found = kv.scan(rows_space(), &from, &to, batch).map_err(RowError::from)?;
+        let batch = left.min(if params.delimiter.is_empty() { 256 } else { 32 }) as usize;
+        // The rows for the page and one more will probably do, unless as many are left out again.
+        let batch = batch.min(limit + 1 - page.entries.len() + left_out);
+        let found = scan(batch)?;
         page.entries.reserve(found.len());
         let exhausted = found.len() < batch;
         let mut folded = false;
         for (key, value) in found {
-            let ((_, Tail(key)), head) = decode_head(&key, &value)?;
+            let ((_, Tail(key)), head) = read_head(kv, &key, value)?;
             let is_listed = match head.deleted {
                 true if !params.horizon.shows(head.version) || (head.moved && params.only_deleted) => false,
                 true => params.include_deleted || params.include_markers && head.marker,
@@ -162,10 +170,29 @@ fn range(bucket: BucketId, params: &ListParams<'_>) -> Result<Range, DfsError> {
     Ok(Range { from, to, key_start })
 }
 
-/// A name whose row cannot be read is listed too, but with nothing about its file. So it hides no other name.
+/// The keys of heads, with their values unless they come from the index.
+fn scan_heads(
+    kv: &dyn KvRead,
+    (from, to): (&[u8], &[u8]),
+    params: &ListParams<'_>,
+    uses_index: bool,
+    limit: usize,
+) -> Result<Vec<(Bytes, Option<Bytes>)>, RowError> {
+    if uses_index {
+        let keys = indexed_heads(kv, (from, to), params.include_markers, limit)?;
+        return Ok(keys.into_iter().map(|key| (key.into(), None)).collect());
+    }
+    Ok(kv.scan(rows_space(), from, to, limit)?.into_iter().map(|(key, value)| (key, Some(value))).collect())
+}
+
+/// A name whose row is missing or cannot be read is listed too, but with nothing about its file. So it hides no other name.
 /// Reading the file returns the error.
-fn decode_head(key: &[u8], value: &Bytes) -> Result<Pair<Heads>, RowError> {
-    match rows::decode::<Heads>(key, value) {
+fn read_head(kv: &dyn KvRead, key: &[u8], value: Option<Bytes>) -> Result<Pair<Heads>, RowError> {
+    let value = match value {
+        Some(value) => value,
+        None => kv.get(rows_space(), key)?.unwrap_or_default(),
+    };
+    match rows::decode::<Heads>(key, &value) {
         Err(RowError::Inconsistent { .. }) => Ok((rows::decode_key::<Heads>(key)?, v1::HeadRow::default())),
         decoded => decoded,
     }

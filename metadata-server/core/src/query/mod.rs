@@ -32,6 +32,7 @@ mod links;
 mod list;
 mod listings;
 mod master_key;
+mod name_index;
 mod name_pattern;
 mod nodes;
 mod principals;
@@ -125,6 +126,7 @@ pub use master_key::{
     OldKey, OldKeys, ToErase, has_wrapped, master_key, master_keys_needed, old_keys, rows_with_wrapped_keys,
     to_erase,
 };
+pub use name_index::names_to_index;
 pub use name_pattern::NamePattern;
 pub(crate) use nodes::is_before;
 pub use nodes::{

@@ -37,6 +37,7 @@ pub mod links;
 pub mod manifests;
 pub mod master_key;
 pub mod meta;
+pub mod name_index;
 pub mod node_chunks;
 pub mod nodes;
 pub mod pages;
@@ -101,6 +102,8 @@ kinds! {
     File = 0x31,
     Version = 0x32,
     Expiry = 0x33,
+    LiveName = 0x34,
+    MarkedName = 0x35,
     Manifest = 0x40,
     Page = 0x41,
     PageStart = 0x42,

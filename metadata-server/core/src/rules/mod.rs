@@ -35,6 +35,7 @@ pub(crate) mod locks;
 mod lost_access;
 pub(crate) mod manifests;
 pub(crate) mod moved_grants;
+pub(crate) mod name_index;
 pub(crate) mod opened_versions;
 pub(crate) mod permissions;
 pub(crate) mod principals;

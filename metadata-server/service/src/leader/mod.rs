@@ -11,6 +11,7 @@ mod health;
 pub mod housekeeping;
 mod leases;
 pub mod lifecycle;
+mod name_index;
 mod notifications;
 mod rebuild;
 pub mod rewrap;
@@ -149,6 +150,7 @@ fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) 
     chore!("master-key", rewrap::step);
     chore!("signing-keys", signing_keys::step);
     chore!("usage", usage::step);
+    chore!("name-index", name_index::step);
     chore!("results", housekeeping::forget_results);
     chore!("changes", housekeeping::forget_changes);
     chore!("state-scrub", scrub::step);
