@@ -123,6 +123,8 @@ enum BucketCommand {
         /// Also delete the deleted files that it still keeps, for good. Needs feature level 12
         #[arg(long)]
         purge_trash: bool,
+        #[command(flatten)]
+        countdown: Countdown,
     },
 }
 
@@ -397,7 +399,13 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Lifecycle(args) => lifecycle::run(args, context).await,
         BucketCommand::Cors(args) => cors::run(args, context).await,
         BucketCommand::Notify(args) => notifications::run(args, context).await,
-        BucketCommand::Rm { name, purge_trash } => {
+        BucketCommand::Rm { name, purge_trash, countdown } => {
+            if purge_trash {
+                let plan = format!(
+                    "the bucket {name} and the deleted files that it still keeps are deleted for good"
+                );
+                countdown.announce(context, &plan).await?;
+            }
             let deleted = match purge_trash {
                 true => client.delete_bucket_with_trash(&name).await,
                 false => client.delete_bucket(&name).await,
