@@ -27,19 +27,15 @@ A seed fixes the slips, but not the timing. Variables:
 A life that fails leaves its logs in the folder life-SEED.
 """
 
-import itertools
 import os
-import random
 import shutil
 import subprocess
 import sys
-import threading
 import time
-from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from helpers import DFSCTL
+from seeded import run_seeds
 
 CI_SEEDS = "32,35"
 LIMIT_SECONDS = 900
@@ -74,26 +70,8 @@ def run_seed(seed: int) -> bool:
     return False
 
 
-def seeds() -> Iterator[int]:
-    if "CHAOS_MINUTES" in os.environ:
-        end = time.monotonic() + 60 * float(os.environ["CHAOS_MINUTES"])
-        yield from itertools.takewhile(lambda _: time.monotonic() < end, itertools.count(random.randrange(10**9)))
-        return
-    for part in os.environ.get("CHAOS_SEEDS", CI_SEEDS).split(","):
-        first, _, end = part.partition("..")
-        yield from range(int(first), int(end or int(first) + 1))
-
-
 def main() -> None:
-    source, lock, jobs = seeds(), threading.Lock(), int(os.environ.get("CHAOS_JOBS", "1"))
-
-    def take() -> int | None:
-        with lock:
-            return next(source, None)
-
-    with ThreadPoolExecutor(jobs) as pool:
-        runs = [pool.submit(lambda: [run_seed(seed) for seed in iter(take, None)]) for _ in range(jobs)]
-    outcomes = [outcome for run in runs for outcome in run.result()]
+    outcomes = run_seeds(run_seed, CI_SEEDS)
     print(f"{len(outcomes)} lives, {outcomes.count(False)} failed")
     sys.exit(not all(outcomes))
 
