@@ -3,6 +3,7 @@
 
 pub mod address;
 pub mod batch;
+pub mod checked_json;
 pub mod date;
 pub mod download;
 pub mod env_file;
