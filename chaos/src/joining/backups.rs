@@ -26,6 +26,7 @@ fn daily(a: &Machine) -> Result<()> {
     a.run("dfsctl pki check-kit stale --update; dfsctl cluster backup drill --kit stale; rm -r stale")?;
 
     a.run("mv /var/backups/dfs/backup.json . && echo damaged >/var/backups/dfs/backup.json")?;
+    a.run("dfsctl cluster backup drill && echo damaged >/var/backups/dfs/backup.json.copy")?;
     a.refuses("dfsctl cluster backup drill", "damaged")?;
     a.refuses("systemctl start dfs-backup@metadata", "damaged")?;
     a.refuses("dfsctl cluster check", "/var/backups/dfs failed")?;

@@ -1,12 +1,11 @@
 //! What `dfsctl key` must know of the disks of a `serve`: which master keys they have, and which their folders need.
 
 use std::collections::BTreeSet;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use chunk_format::keys::Masters;
 use dfs_client::v1;
-use dfs_transfer::backup::Backup;
+use dfs_transfer::backup::BackupFolder;
 use dfs_types::ids::hex;
 use dfsctl_kit::machine_config::SETTINGS_DIR;
 
@@ -21,13 +20,8 @@ use crate::{CliError, text_file};
 
 /// The ids, in hex. None are needed where there is no backup.
 pub(super) fn needed_keys(backup: &Path) -> Result<Vec<String>, CliError> {
-    let list = backup.join("backup.json");
-    let read = std::fs::read(&list).and_then(|bytes| Ok(serde_json::from_slice::<Backup>(&bytes)?));
-    match read {
-        Ok(backup) => Ok([vec![backup.master_key_id], backup.other_master_key_ids].concat()),
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
-        Err(error) => Err(CliError::io(format!("reading which keys {} needs", list.display()), error)),
-    }
+    let last = BackupFolder::manifest(backup)?;
+    Ok(last.map_or_else(Vec::new, |last| [vec![last.master_key_id], last.other_master_key_ids].concat()))
 }
 
 /// The same for the data directory of a metadata server.

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! backup.json      what the backup consists of; written last, replaced whole
+//! backup.json.copy the same, read only if that is damaged
 //! lock             held while a backup is made
 //! files/HASH       the files of the metadata's state, by their BLAKE3
 //! ```
@@ -20,6 +21,7 @@ use dfs_types::ids::hex;
 
 use super::fetch::StateSink;
 use super::manifest::{Backup, StateFile};
+use tool_kit::checked_json::{self, spare_of};
 use tool_kit::safe_write::{NewFile, Root};
 use tool_kit::{CliError, Exit};
 
@@ -56,6 +58,7 @@ impl BackupFolder {
             Root::open(path)
         };
         if !path.join(LIST).exists()
+            && !spare_of(&path.join(LIST)).exists()
             && fs::read_dir(path).is_ok_and(|mut inside| inside.any(|entry| !is_ours(&entry)))
         {
             return Err(CliError::usage(format!("{} is not empty and holds no backup", path.display())));
@@ -66,7 +69,37 @@ impl BackupFolder {
 
     /// The last complete backup.
     pub fn last(&self) -> Result<Option<Backup>, CliError> {
-        read(&self.path)
+        // Without its manifest, nothing shows that a new backup has all that this one has.
+        Self::manifest(&self.path).map_err(|error| match error.exit {
+            Exit::Integrity => CliError {
+                message: format!(
+                    "{}. For a new backup in its place, first rename that folder",
+                    error.message
+                ),
+                ..error
+            },
+            _ => error,
+        })
+    }
+
+    /// The same without a look at its files, and without a lock.
+    pub fn manifest(path: &Path) -> Result<Option<Backup>, CliError> {
+        let path = path.join(LIST);
+        let error = match checked_json::read_either(&path, FORMAT) {
+            Ok(backup @ Backup { format: FORMAT, .. }) => return Ok(Some(backup)),
+            Ok(_) => return Err(damaged(&path, "is damaged: no release writes its format")),
+            Err(error) => error,
+        };
+        match error.kind() {
+            io::ErrorKind::NotFound if !spare_of(&path).exists() => Ok(None),
+            io::ErrorKind::Unsupported => {
+                Err(damaged(&path, "has a format that this dfsctl does not know: use a newer one"))
+            }
+            io::ErrorKind::NotFound | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                Err(damaged(&path, &format!("is damaged: {error}")))
+            }
+            _ => Err(CliError::io(format!("reading {}", path.display()), error)),
+        }
     }
 
     pub fn path_of(&self, file: &StateFile) -> PathBuf {
@@ -112,11 +145,12 @@ impl BackupFolder {
             }
         }
         File::open(&folder).and_then(|folder| folder.sync_all()).map_err(failed)?;
-        let text = serde_json::to_vec_pretty(backup).expect("plain strings and numbers always encode");
-        let list = self.path.join(LIST);
-        let options = atomic_file::Options { suffix: ".new", mode: Some(OWNER), sync_dir: true };
-        atomic_file::replace(&list, &text, options)
-            .map_err(|error| CliError::io(format!("writing {}", list.display()), error))?;
+        let (list, text) = (self.path.join(LIST), checked_json::encode(backup));
+        for list in [&list, &spare_of(&list)] {
+            let options = atomic_file::Options { suffix: ".new", mode: Some(OWNER), sync_dir: true };
+            atomic_file::replace(list, text.as_bytes(), options)
+                .map_err(|error| CliError::io(format!("writing {}", list.display()), error))?;
+        }
         let needed: BTreeSet<&str> = backup.files.iter().map(|file| file.blake3.as_str()).collect();
         for entry in fs::read_dir(&folder).map_err(failed)? {
             let entry = entry.map_err(failed)?;
@@ -130,7 +164,7 @@ impl BackupFolder {
     /// The backup in `path`, which must have all its files.
     pub fn whole(path: &Path) -> Result<(Self, Backup), CliError> {
         // Before the folder is opened, which would make a missing one.
-        let Some(backup) = read(path)? else {
+        let Some(backup) = Self::manifest(path)? else {
             return Err(CliError::usage(format!("{} holds no backup", path.display())));
         };
         let root =
@@ -198,20 +232,6 @@ fn is_ours(entry: &io::Result<fs::DirEntry>) -> bool {
 /// Whether a backup gives this name to a file that it has fetched, or has begun to fetch.
 fn is_fetched(name: &str) -> bool {
     blake3::Hash::from_hex(name).is_ok() || (name.starts_with(".dfs-") && name.ends_with(".part"))
-}
-
-fn read(path: &Path) -> Result<Option<Backup>, CliError> {
-    let path = path.join(LIST);
-    let bytes = match fs::read(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        other => other.map_err(|error| CliError::io(format!("reading {}", path.display()), error))?,
-    };
-    let backup: Backup =
-        serde_json::from_slice(&bytes).map_err(|error| damaged(&path, &format!("is damaged: {error}")))?;
-    if backup.format != FORMAT {
-        return Err(damaged(&path, "has a format that this dfsctl does not know: use a newer one"));
-    }
-    Ok(Some(backup))
 }
 
 fn hash_of(path: &Path) -> io::Result<blake3::Hash> {
@@ -291,6 +311,24 @@ mod tests {
         assert!(letter.exists() && !half.exists());
     }
 
+    /// One flipped bit made the backup unreadable, and every later backup into its folder fail.
+    #[test]
+    fn no_flipped_bit_of_the_manifest_changes_the_backup() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = BackupFolder::open_or_make(dir.path()).unwrap();
+        let (made, list) = (backup(vec![put(&folder, b"one")]), dir.path().join(LIST));
+        folder.finish(&made).unwrap();
+        let whole = fs::read(&list).unwrap();
+        for bit in 0..whole.len() * 8 {
+            let mut bytes = whole.clone();
+            bytes[bit / 8] ^= 1 << (bit % 8);
+            fs::write(&list, bytes).unwrap();
+            assert_eq!(BackupFolder::whole(dir.path()).unwrap().1, made, "bit {bit}");
+        }
+        fs::remove_file(&list).unwrap();
+        assert_eq!(folder.last().unwrap(), Some(made));
+    }
+
     #[test]
     fn damage_is_found() {
         let dir = tempfile::tempdir().unwrap();
@@ -302,6 +340,7 @@ mod tests {
         assert!(folder.have(true).unwrap().is_empty());
         assert_eq!(BackupFolder::whole(dir.path()).err().unwrap().exit, Exit::Integrity);
         fs::write(dir.path().join(LIST), b"{").unwrap();
+        fs::write(spare_of(&dir.path().join(LIST)), b"").unwrap();
         assert_eq!(folder.last().unwrap_err().exit, Exit::Integrity);
         let other = tempfile::tempdir().unwrap();
         fs::write(other.path().join("letter"), b"x").unwrap();
