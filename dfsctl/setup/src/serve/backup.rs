@@ -1,5 +1,6 @@
 //! Backups of the metadata to another disk: every few minutes and at a stop while there is one member, else daily.
 //! A rotation of the master key is followed by one at once, so that the old key can be removed.
+//! The first run of each day also reads what earlier runs have written, because a file that has rotted would stay in every later backup.
 //!
 //! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
 
@@ -33,6 +34,8 @@ const RETRY: Duration = Duration::from_secs(60);
 /// The latest backup.
 pub(super) struct BackupRun {
     began: Instant,
+    /// When the latest run with `--verify` began.
+    verified: Instant,
     target: u32,
     has_failed: Arc<AtomicBool>,
     task: JoinHandle<()>,
@@ -77,7 +80,10 @@ impl Instance {
             last.task.is_finished() && (last.began.elapsed() >= wait || has_new_target)
         };
         if self.backup.as_ref().is_none_or(is_due) {
-            self.begin_backup(number, period);
+            let last = self.backup.as_ref();
+            let sound = last.filter(|last| last.target == number && !last.has_failed.load(Ordering::Relaxed));
+            let verified = sound.map(|last| last.verified).filter(|verified| verified.elapsed() < DAILY);
+            self.begin_backup(number, period, verified);
         }
     }
 
@@ -88,13 +94,14 @@ impl Instance {
         if let Some(running) = self.backup.take() {
             let _ = running.task.await;
         }
-        self.begin_backup(number, period);
+        self.begin_backup(number, period, Some(Instant::now()));
         if let Some(last) = self.backup.take() {
             let _ = last.task.await;
         }
     }
 
-    fn begin_backup(&mut self, number: u32, period: Duration) {
+    /// `verified`: None if this run is to verify.
+    fn begin_backup(&mut self, number: u32, period: Duration, verified: Option<Instant>) {
         let (disk, output) = (&self.disks[&number], self.output);
         // Opened anew, so that a backup which outlives this process does not hold the disk's lock.
         let Some(folder) = File::open(disk.pinned("")).ok().filter(|_| disk.is_in_place()) else { return };
@@ -107,6 +114,7 @@ impl Instance {
         command.stdin(folder).env(pinned_dir::STDIN_VARIABLE, disk.file(""));
         command
             .args(["cluster", "backup", "--name", "serve", "--every", &format!("{}s", period.as_secs())])
+            .args(verified.is_none().then_some("--verify"))
             .arg(target);
         // Without these it finds no session of a user who has logged in.
         command.env_remove("HOME").env_remove("XDG_STATE_HOME").stdout(Stdio::null()).process_group(0);
@@ -128,7 +136,9 @@ impl Instance {
                 output.warning("the backup of the metadata has failed");
             }
         });
-        self.backup = Some(BackupRun { began: Instant::now(), target: number, has_failed, task });
+        let began = Instant::now();
+        self.backup =
+            Some(BackupRun { began, verified: verified.unwrap_or(began), target: number, has_failed, task });
     }
 }
 
