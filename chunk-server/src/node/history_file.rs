@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use super::histories::without_author;
 use super::identity::{DataDir, io_error, read, regular, write};
+use super::spare::{checked_line, checked_text};
 use crate::blocking::BlockingPool;
 
 const FILE: &str = "HISTORY";
@@ -138,15 +139,6 @@ impl Content {
         let index = checked_text(first).and_then(|text| text.parse().ok());
         Some(content.with_index(content.index().max(index.unwrap_or(0))))
     }
-}
-
-fn checked_line(text: &str) -> String {
-    format!("{text} {}\n", &blake3::hash(text.as_bytes()).to_hex()[..16])
-}
-
-fn checked_text(line: &[u8]) -> Option<&str> {
-    let line = str::from_utf8(line).ok()?;
-    line.rsplit_once(' ').map(|(text, _)| text).filter(|text| checked_line(text) == line)
 }
 
 impl From<&FollowedHistory> for StoredHistory {

@@ -9,6 +9,8 @@
 //!
 //! The file `FOUNDING` says which founding of the cluster accepted the node. Metadata servers that start without their
 //! disks make the cluster a second time, under the same id, and know no chunk.
+//!
+//! Both files have a spare copy (`spare.rs`).
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _};
@@ -22,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use server_kit::pinned_dir;
 use server_kit::system_entries::is_system_entry;
 
+use super::spare;
 use crate::store::StoreKind;
 
 const FILE: &str = "IDENTITY";
@@ -70,7 +73,7 @@ impl Identity {
     /// `failed_precondition` if the file is no identity that this release knows; `io` for the disk's errors.
     pub fn read(path: &Path) -> Result<Option<Self>, DfsError> {
         let file = path.join(FILE);
-        match read(&file) {
+        match spare::read_either(path, FILE) {
             Ok(bytes) => decode(&bytes).map(Some).map_err(|e| e.context(file.display())),
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(io_error(&file, error)),
@@ -217,17 +220,27 @@ impl DataDir {
     /// `failed_precondition` if another cluster took it before, or the directory is another one by now.
     pub fn join(&mut self, cluster: ClusterId) -> Result<(), DfsError> {
         match self.identity.cluster {
-            Some(known) if known == cluster => Ok(()),
+            Some(known) if known == cluster => {}
             Some(known) => {
-                Err(refusal(format!("{} belongs to cluster {known}, not to {cluster}", self.path.display())))
+                return Err(refusal(format!(
+                    "{} belongs to cluster {known}, not to {cluster}",
+                    self.path.display()
+                )));
             }
             None => {
                 let joined = Identity { cluster: Some(cluster), ..self.identity.clone() };
                 self.must_be_the_same()?;
                 write(&self.path, FILE, &encode(&joined))?;
                 self.identity = joined;
-                Ok(())
             }
+        }
+        self.keep_spare(FILE, &encode(&self.identity));
+        Ok(())
+    }
+
+    fn keep_spare(&self, name: &str, line: &[u8]) {
+        if self.must_be_the_same().is_ok() {
+            spare::keep(&self.path, name, line);
         }
     }
 
@@ -241,10 +254,14 @@ impl DataDir {
     /// # Errors
     /// `io` for the disk's errors.
     pub fn note_founding(&mut self, founding: RealmId) -> Result<(), DfsError> {
+        let line = format!("{founding}\n");
         if self.founding.is_none() {
             self.must_be_the_same()?;
-            write(&self.path, FOUNDING, format!("{founding}\n").as_bytes())?;
+            write(&self.path, FOUNDING, line.as_bytes())?;
             self.founding = Some(founding);
+        }
+        if self.founding == Some(founding) {
+            self.keep_spare(FOUNDING, line.as_bytes());
         }
         Ok(())
     }
@@ -264,8 +281,13 @@ fn identity_of(path: &Path, node: &NodeId) -> Result<Option<Identity>, DfsError>
 }
 
 fn read_founding(path: &Path) -> Result<Option<RealmId>, DfsError> {
-    match read(&path.join(FOUNDING)) {
-        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).trim().parse()?)),
+    match spare::read_either(path, FOUNDING) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse().map(Some).map_err(|_| {
+            refusal(format!(
+                "{} is damaged: copy that file from another chunk server of this cluster, or from a snapshot of this disk",
+                path.join(FOUNDING).display()
+            ))
+        }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(io_error(&path.join(FOUNDING), error)),
     }
@@ -435,6 +457,35 @@ mod tests {
         assert_eq!((again.identity().cluster, again.founding()), (Some(cluster), Some(RealmId([7; 16]))));
         again.join(cluster).unwrap();
         assert_eq!(again.join(ClusterId([4; 16])).unwrap_err().code, ErrorCode::FailedPrecondition);
+    }
+
+    /// One flipped bit stopped a server whose only disk was otherwise whole.
+    #[test]
+    fn no_flipped_bit_changes_what_a_registered_directory_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let register = || {
+            let mut opened = formatted(dir.path(), "n1");
+            let before = (opened.identity().clone(), opened.founding());
+            opened.join(ClusterId([3; 16])).unwrap();
+            opened.note_founding(RealmId([7; 16])).unwrap();
+            before
+        };
+        register();
+        let (registered, node) = (register(), NodeId::new("n1").unwrap());
+        for name in [FILE, FOUNDING, "IDENTITY.copy", "FOUNDING.copy"] {
+            let file = dir.path().join(name);
+            let whole = fs::read(&file).unwrap();
+            for bit in 0..whole.len() * 8 {
+                let mut bytes = whole.clone();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                fs::write(&file, bytes).unwrap();
+                let found =
+                    (identity_of(dir.path(), &node).unwrap().unwrap(), read_founding(dir.path()).unwrap());
+                assert_eq!(found, registered, "bit {bit} of {name}");
+            }
+            assert_eq!(register(), registered);
+            assert_eq!(fs::read(&file).unwrap(), whole, "{name} is written again");
+        }
     }
 
     #[test]

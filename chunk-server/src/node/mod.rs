@@ -15,6 +15,7 @@ mod note_writer;
 pub mod refusals;
 pub mod revoked;
 pub mod scrub_state;
+mod spare;
 mod stall_monitor;
 pub mod workers;
 
