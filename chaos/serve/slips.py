@@ -19,6 +19,8 @@ DOCKER_PATIENCE = 10
 def values_after_a_switch():
     for words in ("--plain-http true", "--plain-http False", "--plain-http yes", "--plain-http = 1", "--quiet 1"):
         refused(f"plain {words}", "is a switch", code=2)
+    for words in ("--certificate-hosts a.test b.test", "--certificate-hosts=a, b", "--certificate-hosts a 127.0.0.2"):
+        refused(f"plain {words}", "takes one word", code=2)
     assert not {"plain", "true", "1"} & set(os.listdir())
     server = serve("--plain-http", "plain", "1").says("http://localhost:9000")
     server.stop()
@@ -113,6 +115,38 @@ def damaged_label_of_one_disk():
     survives(["left", "right"], [flipped_after(b'"machine": "'), flipped_after(b'"disk": '), lambda _: b""])
 
 
+def damaged_identity_of_the_only_disk():
+    server = serve("sole")
+    ledger = Ledger("sole")
+    ledger.put()
+    until("the founding to be noted", Path("sole/FOUNDING").exists)
+    server.stop()
+    whole = {file: file.read_bytes() for file in (Path("sole/IDENTITY"), Path("sole/FOUNDING"))}
+    for file, content in whole.items():
+        file.write_bytes(b"!" + content[1:])
+    server = serve("sole")
+    ledger.verify()
+    until("both to be written again", lambda: all(file.read_bytes() == content for file, content in whole.items()))
+    server.stop()
+
+
+def damaged_backup():
+    server = serve("member", "spare")
+    Ledger("member").put()
+    manifest = Path("spare/metadata/backup/backup.json")
+    until("a backup", manifest.exists)
+    server.stop()
+    manifest.write_bytes(b"!" + manifest.read_bytes()[1:])
+    for file in manifest.with_name("files").iterdir():
+        file.write_bytes(bytes(byte ^ 1 for byte in file.read_bytes()))
+    server = serve("member", "spare")
+    until("the next backup", lambda: manifest.read_bytes().startswith(b"{"))
+    server.stop()
+    os.rename("member", "dead")
+    os.mkdir("member")
+    dfsctl("serve member spare --restore spare/metadata/backup")
+
+
 def a_late_disk_with_a_newer_label():
     serve("early", "late").stop()
     file = Path("late/metadata/serve.json")
@@ -167,6 +201,8 @@ run_cases(
     variables_as_people_save_them,
     damaged_label_of_the_only_disk,
     damaged_label_of_one_disk,
+    damaged_identity_of_the_only_disk,
+    damaged_backup,
     a_late_disk_with_a_newer_label,
     what_a_nas_leaves,
     stop_during_downloads,
