@@ -55,7 +55,7 @@ impl Evidence {
 }
 
 impl RollbackGuard {
-    pub(super) async fn note_went_back(&self, why: String) {
+    pub(crate) async fn note_went_back(&self, why: String) {
         self.evidence.lock().went_back = why;
         self.save().await;
     }

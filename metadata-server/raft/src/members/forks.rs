@@ -7,7 +7,6 @@
 //! Only applied entries count. Those were committed, so no crash and no election can make two of them differ.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use dfs_proto::history::skipped;
 use dfs_proto::v1;
@@ -23,9 +22,6 @@ use crate::types::{AppendRequest, LogId, VoteRequest};
 
 /// Why a fenced member keeps its data. It is stored, so it must not change.
 pub const OUTLIVED_RECOVERY: &str = "took writes after a recovery had left it behind";
-
-/// A write that was admitted before a member stopped serving is in its log by then.
-const WRITES_LAND: Duration = Duration::from_millis(100);
 
 /// A member's response to Hello.
 pub struct Greeting {
@@ -226,8 +222,8 @@ impl Greeter {
         };
         let why = format!("it had {had} of a group that goes on without it");
         if guard.evidence.went_back().is_none() {
+            // From here on no write is acknowledged (`Consensus::propose`), so the log has all that were.
             guard.note_went_back(why.clone()).await;
-            tokio::time::sleep(WRITES_LAND).await;
             let writes = writes_after(guard, index).await;
             tracing::error!(why, ?writes, "this member went back in time, and serves no more");
         }

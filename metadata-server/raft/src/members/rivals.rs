@@ -15,10 +15,10 @@ const CALL_COUNTS_FOR: Duration = Duration::from_secs(10);
 
 /// Clones share what they know.
 #[derive(Clone, Default)]
-pub struct Rivals(Arc<Mutex<Known>>);
+pub struct Rivals(Arc<Mutex<RivalClaims>>);
 
 #[derive(Default)]
-struct Known {
+struct RivalClaims {
     /// Members of this group whose servers run another history.
     claimed: BTreeSet<String>,
     /// Members of another group that claim this server.
@@ -26,7 +26,7 @@ struct Known {
 }
 
 impl Rivals {
-    fn lock(&self) -> MutexGuard<'_, Known> {
+    fn lock(&self) -> MutexGuard<'_, RivalClaims> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

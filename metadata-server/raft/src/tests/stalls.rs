@@ -83,3 +83,18 @@ async fn a_leader_whose_disk_hangs_is_replaced_and_sends_its_callers_away() {
     group.at(&old).ensure_not_hung().unwrap();
     group.end().await;
 }
+
+/// A member that finds its own rollback looks into its log, and gives its data up if no user has written. A write that reached the log
+/// after that look was acknowledged all the same.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_write_that_waits_for_the_disk_while_a_rollback_is_found_is_not_acknowledged() {
+    let group = Group::formed(&["m1"]).await;
+    group.propose(tick(1)).await;
+    let (member, hang) = (group.at("m1").clone(), group.hang_disk("m1"));
+    let mut write = Box::pin(async move { member.propose(tick(1), soon()).await });
+    assert!(futures::poll!(&mut write).is_pending());
+    group.at("m1").inner.local.greeter.rollback_guard.note_went_back("a test".to_owned()).await;
+    drop(hang);
+    assert_eq!(write.await.unwrap_err().code, ErrorCode::UnknownOutcome);
+    group.end().await;
+}
