@@ -12,6 +12,8 @@ use crate::{CliError, Context, Exit, format};
 
 const LOOK: Duration = Duration::from_millis(500);
 const TELLING: Duration = Duration::from_secs(15);
+/// The members copy their state into a new group, which takes longer for a large one.
+const OPENING: Duration = Duration::from_secs(600);
 
 /// After a recovery: allow the cluster again to delete chunks that no file uses
 ///
@@ -135,6 +137,7 @@ async fn open_if_needed(client: &Client, countdown: Countdown, context: &Context
     );
     countdown.announce_reversible(context, &plan).await?;
     let position = |status: &v1::ClusterStatusResponse| status.recovery.map(|open| open.position);
+    let began = Instant::now();
     loop {
         match client.status().await {
             Ok(status)
@@ -148,22 +151,35 @@ async fn open_if_needed(client: &Client, countdown: Countdown, context: &Context
             Err(error) if error.is_retryable() => {}
             Err(error) => return Err(error.into()),
         }
-        tokio::time::sleep(LOOK).await;
+        await_opening(began).await?;
     }
+}
+
+/// Waits until it is time to ask again whether the recovery is open.
+async fn await_opening(since: Instant) -> Result<(), CliError> {
+    if since.elapsed() >= OPENING {
+        let message =
+            format!("the recovery has not opened in {} minutes, and was not ended", OPENING.as_secs() / 60);
+        return Err(CliError::failed(message).with_hint(
+            "`dfsctl cluster check` says what the metadata servers wait for. Then run this command again",
+        ));
+    }
+    tokio::time::sleep(LOOK).await;
+    Ok(())
 }
 
 /// Waits until the chunk servers that are up are counted. None: no recovery is open, and no node keeps chunks.
 async fn until_counted(client: &Client, context: &Context) -> Result<Option<Cost>, CliError> {
     context.set_interrupt_message("interrupted; the recovery stays open");
-    let (mut position, mut awaited, mut told_of_rollback) = (None, Vec::new(), false);
+    let (mut position, mut awaited, mut opening_since) = (None, Vec::new(), None);
     loop {
-        let status = match client.status().await {
+        let status = match (client.status().await, opening_since) {
             // The leader starts again in the new group.
-            Err(error) if told_of_rollback && error.is_retryable() => {
-                tokio::time::sleep(LOOK).await;
+            (Err(error), Some(since)) if error.is_retryable() => {
+                await_opening(since).await?;
                 continue;
             }
-            status => status?,
+            (status, _) => status?,
         };
         if status
             .rollback
@@ -175,10 +191,10 @@ async fn until_counted(client: &Client, context: &Context) -> Result<Option<Cost
                 .with_hint("`dfsctl cluster check` shows the way out"));
         }
         if status.rollback.is_some() {
-            if !std::mem::replace(&mut told_of_rollback, true) {
+            if opening_since.is_none() {
                 context.output.note("the metadata went back in time: waiting for its recovery to open");
             }
-            tokio::time::sleep(LOOK).await;
+            await_opening(*opening_since.get_or_insert_with(Instant::now)).await?;
             continue;
         }
         let Some((open, progress)) = progress(&status) else { return Ok(None) };
