@@ -372,6 +372,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::LEFT_KEYS,
     serve::SYNC_ROLLBACK,
     serve::IP_FAMILIES,
+    serve::EXPIRY,
     serve::CSI_PROVISIONER,
     serve::EMPTIED_BUCKET,
     tutorial::TUTORIAL,

@@ -143,6 +143,19 @@ pub const EMPTIED_BUCKET: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const EXPIRY: Scenario = Scenario {
+    name: "lifecycle-keeps-up",
+    about: "Under puts at half of the highest rate, lifecycle rules, the trash and garbage collection leave no growing backlog, \
+            and a small bucket beside them expires on time.",
+    run: |_| {
+        let names = ["CHAOS_FULL", "CHAOS_SECONDS", "CHAOS_OBJECT_BYTES", "CHAOS_TRASH_SECONDS"];
+        let given = names.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
+        run_script_with("expiry.py", &given.collect::<Vec<_>>())
+    },
+    weight: crate::scenario::Weight::Alone,
+    ..Scenario::DEFAULT
+};
+
 fn run_with_clock(script: &str) -> Result<()> {
     needs::file(clock::LIBRARY, "libfaketime")?;
     run_script(script)
