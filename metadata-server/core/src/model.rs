@@ -278,6 +278,9 @@ impl Run {
         while query::usage_to_count(&self.world.kv).unwrap() {
             self.cluster(Kind::CountUsage(v1::CountUsage { count: 4 }));
         }
+        while query::names_to_index(&self.world.kv).unwrap().is_some() {
+            self.cluster(Kind::IndexNames(v1::IndexNames { count: 2 }));
+        }
     }
 
     fn change(&self, chunk: u8, node: u8) -> v1::LocationChange {
@@ -611,6 +614,14 @@ impl Run {
             .map(|(key, name)| (key.clone(), name.file.clone(), name.version))
             .collect();
         assert_eq!(found, expected);
+        // So short a page reads the name index behind its first deleted names.
+        let first =
+            query::system::list(kv, bucket, &query::ListParams { limit: 1, ..Default::default() }).unwrap();
+        let live = page
+            .entries
+            .iter()
+            .find(|entry| matches!(entry, query::Listed::File { head, .. } if !head.deleted));
+        assert_eq!(first.entries.first(), live);
         for (file, versions) in &self.model.files {
             let id = FileId::from_slice(file).unwrap();
             let found: BTreeMap<u64, Option<u64>> = query::system::versions_page(kv, id, None, 100)

@@ -55,6 +55,8 @@ pub(crate) mod index_names;
 mod link_identity;
 mod lock_file;
 mod move_folder;
+#[cfg(test)]
+mod name_index_tests;
 mod open_import;
 mod pause_rebalancing;
 mod pause_worker;
