@@ -3,7 +3,7 @@
 //!
 //! - [`signed`]: who calls, and whether the body is what was signed.
 //! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
-//! - [`content`]: bodies into the cluster and out of it, within one bound for memory.
+//! - [`content`]: bodies into the cluster and out of it, within the budgets of [`memory`].
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
 //! - [`website`]: buckets as static websites. [`remembered`]: the cache of their configuration, and of CORS rules.
 //! - [`console`]: the web console. [`thumbnails`]: small images for it and for share links.
@@ -17,6 +17,7 @@ pub mod console;
 pub mod content;
 pub mod cors;
 pub mod fault;
+pub mod memory;
 pub mod plain_http;
 pub mod program;
 pub mod publishing;
@@ -37,8 +38,8 @@ use s3_protocol::dates;
 pub use s3_protocol::etag;
 use std::sync::Arc;
 
+use dfs_client::Client;
 use dfs_client::v1::{CorsRule, Website};
-use dfs_client::{Client, Memory};
 use http::request::Parts;
 use tokio::sync::Semaphore;
 
@@ -49,7 +50,7 @@ pub struct Gateway {
     /// bounded for all callers together.
     pub client: Client,
     /// For content that comes in, of all callers together.
-    pub incoming: Memory,
+    pub incoming: content::upload_memory::UploadMemory,
     /// Places for requests that go to the cluster before anybody has proved whose they are.
     pub unproven: Arc<Semaphore>,
     pub behaviour: Arc<Behaviour>,

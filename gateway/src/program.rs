@@ -8,8 +8,6 @@ use server_kit::{ProgramSignals, systemd};
 use crate::server::Server;
 use crate::settings::Settings;
 
-/// The buffer pool: about the eight chunks that a put has under way.
-const POOLED_BYTES: usize = 33 << 20;
 /// Other freed memory that glibc keeps: so many MiB in each of so many arenas. All of it fits into what a gateway has beside the
 /// content of its requests.
 const KEPT_MIB: u8 = 15;
@@ -17,13 +15,14 @@ const KEPT_POOLS: u8 = 2;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
-    dfs_client::keep_buffers(POOLED_BYTES);
     dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
 }
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {
     let setup = settings.setup()?;
+    let pooled = setup.memory.content_bytes().saturating_add(setup.cache_bytes);
+    dfs_client::keep_buffers(usize::try_from(pooled).unwrap_or(usize::MAX));
     let watch = settings.basics.certificates()?.watch(&[&settings.public_cert, &settings.public_key]);
     let tls = settings.load_tls()?;
     let (watched, reloaded) = (tls.clone(), tls.clone());

@@ -20,11 +20,7 @@ use axum::response::IntoResponse as _;
 use bytes::Bytes;
 use dfs_client::v1::{AdmitRequest, GatewayHeartbeat};
 use dfs_client::{ChunkCache, Client, Config, Memory};
-use dfs_types::limits::{
-    GATEWAY_CACHE_BYTES, GATEWAY_CONTENT_BYTES, GATEWAY_FREE_BYTES, GATEWAY_MEMORY_BYTES, GATEWAY_STALL_MS,
-    KIB, LINK_CONTENT_BYTES, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS, PINNING_BYTES,
-    PUBLISHING_BYTES, STRANGERS_RESERVE_BYTES,
-};
+use dfs_types::limits::{GATEWAY_STALL_MS, KIB, MAX_GATEWAY_REQUESTS, MAX_IPFS_REQUESTS, MAX_LINK_REQUESTS};
 use dfs_types::{DfsError, ErrorCode, NodeId};
 use futures::stream;
 use http::header::CONTENT_LENGTH;
@@ -43,7 +39,8 @@ use self::ports::{Edge, S3Port, observed};
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
 use crate::console::{self, ConsoleOptions, ConsoleSite, OtherPorts};
-use crate::content::DOCUMENTS_BYTES;
+use crate::content::upload_memory::UploadMemory;
+use crate::memory::MemoryPlan;
 use crate::publishing::Publisher;
 use crate::remembered::Remembered;
 use crate::s3::error::S3Error;
@@ -70,21 +67,6 @@ const READ_AHEAD: usize = 64 * KIB as usize;
 const REFUSED_BODY: Duration = Duration::from_secs(2);
 /// How soon a gateway that is added gets its share of busy clients. Each connection pays one handshake for it.
 const MAX_CONNECTION_AGE: Duration = Duration::from_secs(60);
-/// Memory for content in each direction, without that which each request has for itself.
-const SHARED_BYTES: u64 = GATEWAY_CONTENT_BYTES - MAX_GATEWAY_REQUESTS * GATEWAY_FREE_BYTES;
-
-// The rest is for connections and all else.
-const _: () = assert!(
-    2 * GATEWAY_CONTENT_BYTES
-        + DOCUMENTS_BYTES
-        + GATEWAY_CACHE_BYTES
-        + LINK_CONTENT_BYTES
-        + STRANGERS_RESERVE_BYTES
-        + ipfs_content::REMEMBERED_BYTES
-        + PUBLISHING_BYTES
-        + PINNING_BYTES
-        <= GATEWAY_MEMORY_BYTES / 8 * 7
-);
 
 /// Checked settings of one gateway.
 #[derive(Clone, Debug)]
@@ -106,6 +88,7 @@ pub struct Setup {
     pub domain: String,
     /// Where the chunk servers of this machine have their Unix sockets.
     pub socket_dir: Option<PathBuf>,
+    pub memory: MemoryPlan,
     /// Memory for chunks of files that were read lately; 0 for none.
     pub cache_bytes: u64,
     pub behaviour: Behaviour,
@@ -148,13 +131,14 @@ impl Server {
         if setup.follower_reads {
             client.use_follower_reads();
         }
-        let mut reader = client.with_shared_memory(&Memory::new(SHARED_BYTES));
+        let uploads = UploadMemory::new(setup.memory.uploads);
+        let mut reader = client.with_shared_memory(&Memory::new(setup.memory.downloads));
         if setup.cache_bytes > 0 {
             reader = reader.with_cache(&ChunkCache::new(setup.cache_bytes, telemetry::looked_up));
         }
         let gateway = Gateway {
             client: reader,
-            incoming: Memory::new(SHARED_BYTES),
+            incoming: uploads.clone(),
             unproven: Arc::new(Semaphore::new(MAX_UNPROVEN_REQUESTS)),
             behaviour: Arc::new(setup.behaviour),
             cors: Remembered::default(),
@@ -163,7 +147,7 @@ impl Server {
             watchers: Watchers::new(shutdown.clone()),
         };
 
-        let strangers = web::strangers::SharedMemory::default();
+        let strangers = web::strangers::SharedMemory::new(&setup.memory);
         let web_url = setup.ipfs.web_url.clone();
         let is_plain_on_purpose = setup.console.as_ref().is_some_and(|one| one.site == ConsoleSite::AnyHost)
             && !web_url.as_ref().is_some_and(|url| url.starts_with("https:"));
@@ -247,7 +231,7 @@ impl Server {
         }
         let workers = Workers::new(shutdown.token());
         workers.start("publishing", Publisher::new(&client));
-        let probe = ReadinessProbe { client, health: health.clone(), s3 };
+        let probe = ReadinessProbe { client, health: health.clone(), s3, memory: setup.memory, uploads };
         workers.start("readiness", probe.clone());
         workers.start("metrics", MetricsUpkeep);
         ports.extend([(for_s3, s3_port.into_router()), (for_web, edge(tls.is_some()).around(web_routes))]);
@@ -267,7 +251,7 @@ impl Server {
                  trusted_proxies, and have it send X-Forwarded-Proto"
             );
         }
-        tracing::info!(%s3, %web, tls = !setup.plain_http, "serving");
+        tracing::info!(%s3, %web, tls = !setup.plain_http, memory_bytes = setup.memory.total, "serving");
         Ok(Self { s3, web, console: console_address, health, serving, workers, probe, access_log })
     }
 
@@ -358,6 +342,9 @@ struct ReadinessProbe {
     client: Client,
     health: Health,
     s3: SocketAddr,
+    memory: MemoryPlan,
+    /// Only that of users, so that anonymous callers cannot raise a finding.
+    uploads: UploadMemory,
 }
 
 impl ReadinessProbe {
@@ -375,6 +362,8 @@ impl ReadinessProbe {
             program_replaced,
             transfers,
             traffic,
+            memory_bytes: self.memory.total,
+            cut_for_memory: self.uploads.cut_lately(),
         });
         self.client.admit(AdmitRequest { heartbeat, ..Default::default() }).await.map(drop)
     }

@@ -15,6 +15,7 @@ use transport::{PublicCertificate, Role, Tls};
 
 use crate::bridge::Bridge;
 use crate::console::{ConsoleOptions, ConsoleSite};
+use crate::memory::MemoryPlan;
 use crate::server::{AccessLog, Setup, TrustedProxies};
 use crate::web::ipfs;
 use crate::web::ipfs::denylist::Denylist;
@@ -110,6 +111,9 @@ pub struct Settings {
     /// Longer objects get an ETag that is no MD5 hash, because that takes much time [default: 64 MiB]
     #[arg(long)]
     pub md5_bytes: Option<u64>,
+    /// Memory of this gateway, at least 512 MiB. The budgets for uploads and downloads follow it [default: an eighth of the control group's or the machine's]
+    #[arg(long)]
+    pub memory_bytes: Option<u64>,
     /// Memory for content of files that were read lately; 0 for none [default: 64 MiB]
     #[arg(long)]
     pub cache_bytes: Option<u64>,
@@ -149,6 +153,7 @@ impl Default for Settings {
             ipfs_fetch: false,
             follower_reads: false,
             md5_bytes: Some(64 * MIB),
+            memory_bytes: None,
             cache_bytes: Some(GATEWAY_CACHE_BYTES),
             basics: ServerBasics::default(),
         }
@@ -221,6 +226,7 @@ impl Settings {
             domain: self.domain.clone().unwrap_or_default(),
             socket_dir: transport::local::checked_dir(self.socket_dir.as_deref(), None)
                 .map_err(|why| DfsError::new(ErrorCode::InvalidArgument, why))?,
+            memory: MemoryPlan::new(self.memory_bytes, admission::Resources::detect())?,
             cache_bytes: self.cache_bytes.unwrap_or_default(),
             websites: self.websites(&s3_hosts)?,
             behaviour: Behaviour {
@@ -401,6 +407,7 @@ mod tests {
             ("--id g1 --metadata m1:1 --metrics-listen 1", "metrics_listen"),
             ("--id g1 --metadata m1:1 --public-cert a.pem", "public_key"),
             ("--id g1 --metadata m1:1 --plain-http-anywhere --allow-tls12", "allow_tls12"),
+            ("--id g1 --metadata m1:1 --memory-bytes 100MiB", "memory_bytes must be"),
             ("--id g1 --metadata m1:1 --ipfs-fetch", "bridge"),
             ("--id g1 --metadata m1:1 --ipfs-hosts example.com,https://example.org", "ipfs_hosts"),
             ("--id g1 --metadata m1:1 --web-url files.example.com", "web_url"),

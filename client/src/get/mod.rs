@@ -42,7 +42,7 @@ pub use self::leaf_prover::{LeafProver, SealedExtent};
 pub use self::pinned_file::PinnedFile;
 pub use self::possession::ProveOptions;
 pub use self::possession_report::{ChallengeOutcome, ChallengedCopy, NodePossession, PossessionReport};
-use self::sharing::fetch_sharing;
+use self::sharing::{Demand, fetch_sharing};
 use self::short::fetch_short;
 use self::window::{PinnedVersion, Windows};
 use crate::options::FileRef;
@@ -84,6 +84,8 @@ enum Body {
     Whole(Option<Result<Bytes>>),
     Chunks {
         parts: mpsc::Receiver<Result<Fetched>>,
+        /// Only with shared memory.
+        demand: Option<Demand>,
         _fetcher: AbortOnDropHandle<()>,
     },
 }
@@ -103,8 +105,12 @@ impl Stream for ReadStream {
             Body::Whole(all) => {
                 Poll::Ready(all.take().filter(|all| !all.as_ref().is_ok_and(Bytes::is_empty)))
             }
-            Body::Chunks { parts, .. } => {
-                parts.poll_recv(context).map(|part| part.map(|part| part.map(|fetched| fetched.bytes)))
+            Body::Chunks { parts, demand, .. } => {
+                let part = parts.poll_recv(context);
+                if let Some(demand) = demand {
+                    demand.set(part.is_pending());
+                }
+                part.map(|part| part.map(|part| part.map(|fetched| fetched.bytes)))
             }
         }
     }
@@ -198,16 +204,18 @@ impl Client {
             return ReadStream { info, length, body: Body::Whole(Some(all)) };
         }
         let (send, parts) = mpsc::channel(1);
-        let fetcher = match &self.shared_memory {
+        let (fetcher, demand) = match &self.shared_memory {
             Some(memory) => {
-                tokio::spawn(fetch_sharing(reading, windows, memory.clone(), send).in_current_span())
+                let (demand, asked) = Demand::new();
+                let fetching = fetch_sharing(reading, windows, memory.clone(), asked, send);
+                (tokio::spawn(fetching.in_current_span()), Some(demand))
             }
             None => {
                 let memory = Memory::new(self.memory_bytes);
-                tokio::spawn(fetch_all(reading, windows, memory, send).in_current_span())
+                (tokio::spawn(fetch_all(reading, windows, memory, send).in_current_span()), None)
             }
         };
-        let body = Body::Chunks { parts, _fetcher: AbortOnDropHandle::new(fetcher) };
+        let body = Body::Chunks { parts, demand, _fetcher: AbortOnDropHandle::new(fetcher) };
         ReadStream { info, length, body }
     }
 

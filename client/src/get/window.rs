@@ -155,6 +155,12 @@ impl Windows {
         self.end - self.next
     }
 
+    /// Plans the last `bytes` that were planned once more.
+    pub fn rewind(&mut self, bytes: u64) {
+        self.next -= bytes;
+        self.planned.clear();
+    }
+
     /// Whether the chunk that is planned next has all of these bytes.
     pub fn ends_in_next_chunk(&self) -> bool {
         self.planned.front().is_some_and(|chunk| self.end <= chunk.offset.saturating_add(chunk.size))

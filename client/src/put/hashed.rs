@@ -24,7 +24,11 @@ pub struct ChunkHasher {
 pub struct HashedChunk {
     plain: BytesMut,
     hash: [u8; 32],
+    pub(super) guard: Option<ChunkGuard>,
 }
+
+/// What [`HashedChunk::holding`] keeps.
+pub(super) type ChunkGuard = Box<dyn Send + Sync + std::panic::UnwindSafe + std::panic::RefUnwindSafe>;
 
 impl ChunkHasher {
     /// Moves the content to a buffer in which a chunk of `bytes` can be sealed in place.
@@ -48,7 +52,7 @@ impl ChunkHasher {
     /// The chunk, and the state of BLAKE3 behind it. After a file's first chunk, the hash of all content can go on from there.
     pub fn finish(mut self) -> (HashedChunk, blake3::Hasher) {
         self.hash_until(self.plain.len());
-        (HashedChunk { plain: self.plain, hash: self.hasher.finalize().into() }, self.hasher)
+        (HashedChunk { plain: self.plain, hash: self.hasher.finalize().into(), guard: None }, self.hasher)
     }
 
     fn hash_until(&mut self, end: usize) {
@@ -60,7 +64,7 @@ impl ChunkHasher {
 impl HashedChunk {
     /// Hashes on this thread.
     pub(super) fn new(plain: BytesMut) -> Self {
-        Self { hash: plain_hash(&plain), plain }
+        Self { hash: plain_hash(&plain), plain, guard: None }
     }
 
     pub(super) async fn of(plain: BytesMut) -> Result<Self> {
@@ -69,7 +73,7 @@ impl HashedChunk {
 
     /// A piece was hashed when it was read.
     pub(super) fn of_piece(piece: Piece) -> (Self, OwnedSemaphorePermit) {
-        (Self { plain: piece.plain, hash: piece.plain_hash }, piece.permit)
+        (Self { plain: piece.plain, hash: piece.plain_hash, guard: None }, piece.permit)
     }
 
     /// Hashes `plain`, and compares that with what the caller says.
@@ -80,6 +84,13 @@ impl HashedChunk {
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
         Ok(chunk)
+    }
+
+    /// The same chunk with a guard, such as the permit of a fair limiter. A [`Writer`](super::Writer) drops the guard as soon as
+    /// the chunk is durable or has failed.
+    pub fn holding(self, guard: impl Send + Sync + 'static) -> Self {
+        // The guard is never used, so a panic cannot expose it half changed.
+        Self { guard: Some(Box::new(std::panic::AssertUnwindSafe(guard))), ..self }
     }
 
     /// The plaintext.

@@ -26,7 +26,7 @@ use tracing::Instrument;
 use super::Memory;
 use super::calls::{self, BeginOptions, Content};
 use super::chunk::{self, DoneChunk, Upload};
-use super::hashed::HashedChunk;
+use super::hashed::{ChunkGuard, HashedChunk};
 use super::pages::Pages;
 use super::planner::Plaintext;
 use super::source::{Again, Chunks, Piece};
@@ -187,16 +187,16 @@ impl Writer {
     /// # Errors
     /// That of any chunk before it. The upload is then of no use.
     pub async fn push(&mut self, plain: BytesMut, permit: OwnedSemaphorePermit) -> Result<()> {
-        self.send(plain, None, permit).await
+        self.send(plain, None, permit, None).await
     }
 
     /// [`push`](Self::push) for a chunk that was hashed while it was filled, which saves a pass over it.
     ///
     /// # Errors
     /// As [`push`](Self::push).
-    pub async fn push_chunk(&mut self, chunk: HashedChunk, permit: OwnedSemaphorePermit) -> Result<()> {
-        let hash = chunk.hash();
-        self.send(chunk.into_bytes(), Some(hash), permit).await
+    pub async fn push_chunk(&mut self, mut chunk: HashedChunk, permit: OwnedSemaphorePermit) -> Result<()> {
+        let (hash, guard) = (chunk.hash(), chunk.guard.take());
+        self.send(chunk.into_bytes(), Some(hash), permit, guard).await
     }
 
     /// [`push`](Self::push) that first verifies the BLAKE3 hash of `plain`. [`push_chunk`](Self::push_chunk) hashes only once.
@@ -219,6 +219,7 @@ impl Writer {
         plain: BytesMut,
         hash: Option<[u8; 32]>,
         permit: OwnedSemaphorePermit,
+        guard: Option<ChunkGuard>,
     ) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             let size = plain.len() as u64;
@@ -240,6 +241,7 @@ impl Writer {
             self.bytes += size;
             let upload = Arc::clone(&self.upload);
             let run = async move {
+                let _guard = guard;
                 let (plain_hash, plain) = match hash {
                     Some(hash) => (hash, plain),
                     None => HashedChunk::of(plain).await.map(|chunk| (chunk.hash(), chunk.into_bytes()))?,
@@ -251,6 +253,18 @@ impl Writer {
             self.sending.spawn(run.in_current_span());
             Ok(())
         })
+    }
+
+    /// Call this every 10 seconds while the next chunk takes long. It references the chunks that are durable by now, because
+    /// garbage collection may remove a deduplicated chunk that stays unreferenced for two minutes.
+    ///
+    /// # Errors
+    /// As [`push`](Self::push).
+    pub async fn keep_alive(&mut self) -> Result<()> {
+        while let Some(done) = self.sending.try_join_next() {
+            self.add(done).await?;
+        }
+        self.append_if_due().await
     }
 
     /// Adds a chunk that the cluster has, without sending it. [`PinnedFile::edit`](crate::PinnedFile::edit) gives such chunks.
@@ -279,7 +293,7 @@ impl Writer {
     ) -> Result<Vec<StoredChunk>> {
         self.stored = Some(BTreeMap::new());
         while let Some(piece) = chunks.next(memory).await? {
-            self.send(piece.plain, Some(piece.plain_hash), piece.permit).await?;
+            self.send(piece.plain, Some(piece.plain_hash), piece.permit, None).await?;
         }
         self.finish().await?;
         Ok(self.stored.take().unwrap_or_default().into_values().collect())
@@ -309,6 +323,10 @@ impl Writer {
             );
         }
         self.pages.add(done).await?;
+        self.append_if_due().await
+    }
+
+    async fn append_if_due(&mut self) -> Result<()> {
         if self.appended.elapsed() > LONGEST_WAIT {
             self.pages.append_ready().await?;
             self.appended = Instant::now();

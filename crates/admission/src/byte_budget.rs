@@ -1,6 +1,7 @@
 //! Bounds the content that is in memory: that of one transfer, or of many together. First come, first served.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -9,12 +10,36 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 pub struct ByteBudget {
     permits: Arc<Semaphore>,
     total: u32,
+    /// How many [`EvenShare`]s there are.
+    sharers: Arc<AtomicU64>,
+}
+
+/// Counts a transfer among those that divide a budget evenly, until it is dropped. It reserves nothing.
+pub struct EvenShare(ByteBudget);
+
+impl EvenShare {
+    /// What each of these transfers may hold now.
+    pub fn bytes(&self) -> u64 {
+        u64::from(self.0.total) * 1024 / self.0.sharers.load(Ordering::Relaxed).max(1)
+    }
+}
+
+impl Drop for EvenShare {
+    fn drop(&mut self) {
+        self.0.sharers.fetch_sub(1, Ordering::Relaxed);
+    }
 }
 
 impl ByteBudget {
     pub fn new(bytes: u64) -> Self {
         let total = u32::try_from(bytes / 1024).unwrap_or(u32::MAX >> 4).clamp(1, u32::MAX >> 4);
-        Self { permits: Arc::new(Semaphore::new(total as usize)), total }
+        Self { permits: Arc::new(Semaphore::new(total as usize)), total, sharers: Arc::default() }
+    }
+
+    /// Adds a transfer to those that divide this budget evenly.
+    pub fn even_share(&self) -> EvenShare {
+        self.sharers.fetch_add(1, Ordering::Relaxed);
+        EvenShare(self.clone())
     }
 
     /// Takes memory if it is free now.
@@ -63,6 +88,15 @@ mod tests {
         let budget = ByteBudget::new(1024);
         let permit = budget.take(10 << 20).await;
         assert_eq!(permit.num_permits(), 1);
+    }
+
+    #[test]
+    fn a_share_grows_when_others_leave() {
+        let budget = ByteBudget::new(12 << 10);
+        let (one, others) = (budget.even_share(), [budget.clone().even_share(), budget.even_share()]);
+        assert_eq!(one.bytes(), 4 << 10);
+        drop(others);
+        assert_eq!(one.bytes(), 12 << 10);
     }
 
     #[test]

@@ -68,6 +68,11 @@ impl FairLimiter {
         if permit.is_granted() { Ok(Permit(Source::Fair(permit))) } else { Err(self.overloaded()) }
     }
 
+    /// Whether any caller is queued.
+    pub fn has_waiters(&self) -> bool {
+        self.lock().shares.has_waiters()
+    }
+
     fn ask(&self, caller: PrincipalId, amount: u64) -> Result<FairPermit, DfsError> {
         let mut shared = self.lock();
         let number = shared.shares.ask(caller, amount).ok_or_else(|| self.overloaded())?;

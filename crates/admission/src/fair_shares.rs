@@ -78,6 +78,10 @@ impl FairShares {
         self.callers.get(&caller).is_some_and(|account| account.holds.contains_key(&number))
     }
 
+    pub fn has_waiters(&self) -> bool {
+        self.waiting > 0
+    }
+
     /// Whether the caller has to give this back.
     pub fn is_recalled(&self, caller: PrincipalId, number: Number) -> bool {
         let hold = self.callers.get(&caller).and_then(|account| account.holds.get(&number));

@@ -14,7 +14,7 @@ mod resources;
 mod wildcard;
 
 pub use allocator::keep_freed_memory;
-pub use byte_budget::ByteBudget;
+pub use byte_budget::{ByteBudget, EvenShare};
 pub use concurrency_limiter::ConcurrencyLimiter;
 pub use dynamic_threshold::DynamicThreshold;
 pub use fair_limiter::FairLimiter;

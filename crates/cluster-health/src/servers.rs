@@ -191,6 +191,18 @@ fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
                 "install the new release there, and restart it",
             ))
         }
+        v1::GatewayState::Up if gateway.cut_for_memory > 0 => {
+            let message = format!(
+                "gateway {name} at {address} ran out of memory for uploads in the last hour, and stored {} chunks shorter than \
+                 usual: such chunks are rarely deduplicated, and the shortest are not erasure-coded",
+                gateway.cut_for_memory
+            );
+            let remedy = format!(
+                "raise its setting memory_bytes above {} and restart it, or add a gateway",
+                text::size(gateway.memory_bytes)
+            );
+            Some(Finding::warning("gateway_memory_low", message, remedy))
+        }
         _ => None,
     }
 }

@@ -103,21 +103,21 @@ pub async fn upload(
     head: Parts,
     body: Body,
 ) -> Result<Json<Value>, Problem> {
-    let (client, _) = console.caller(&head).await?;
+    let (client, user) = console.caller(&head).await?;
     let [path, if_version, upload, part, edit] =
         query(&head, ["path", "if_version", "upload", "part", "edit"])?;
     let path = path.unwrap_or_default();
     let (incoming, claims) = (Incoming::plain(&head.headers, body)?, Claims::of(&head.headers)?);
     let stored = if let Some(upload) = upload {
         let part = PartOf { upload: UploadId::from_slice(&base64(&upload)?)?, number: number("part", part)? };
-        store::put_part(&console.gateway, &client, &path, part, incoming, &claims).await?
+        store::put_part(&console.gateway, user, &client, &path, part, incoming, &claims).await?
     } else {
         let mut options = match edit {
             Some(_) => inherited(&client, &path).await?,
             None => PutOptions { content_type: headers::keep(&head.headers).0, ..Default::default() },
         };
         options.if_version = Some(number("if_version", if_version)?);
-        store::put(&console.gateway, &client, &path, incoming, &claims, options).await?
+        store::put(&console.gateway, user, &client, &path, incoming, &claims, options).await?
     };
     Ok(Json(json!({ "version": stored.version.to_string(), "digest": STANDARD.encode(&stored.etag.digest) })))
 }

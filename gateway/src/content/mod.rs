@@ -1,6 +1,6 @@
 //! Bodies into the cluster and out of it. Both faces use this, so that a file is the same whichever way it came.
 //!
-//! - [`store`]: a body becomes a file, or a part of a multipart upload. [`cut`]: its chunks, and the memory for them.
+//! - [`store`]: a body becomes a file, or a part of a multipart upload. [`cut`]: its chunks. [`upload_memory`]: the memory for them.
 //! - [`read`]: a file becomes an answer. [`ranges`]: which bytes of it.
 //! - [`conditions`]: whether a request is to be done at all.
 //! - [`claims`]: what a caller says that the content is. [`digests`]: the hashes that tell whether it is. [`checksums`]: their
@@ -15,6 +15,7 @@ pub mod digests;
 pub mod ranges;
 pub mod read;
 pub mod store;
+pub mod upload_memory;
 
 pub use s3_protocol::stored_headers as headers;
 

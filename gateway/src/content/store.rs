@@ -1,9 +1,14 @@
 //! A body becomes a file, or a part of a multipart upload. Content is sealed and sent while more of it comes in.
 
+use std::pin::pin;
+use std::time::Duration;
+
 use dfs_client::v1::{Checksum, CommitUploadResponse, EntityTag, Expiration};
 use dfs_client::{Client, DfsError, ErrorCode, PutOptions, UploadId, Writer};
+use dfs_types::PrincipalId;
 use dfs_types::limits::MAX_INLINE_BYTES;
 use server_kit::request_id;
+use tokio::time::timeout;
 
 use super::checksums::OfObject;
 pub use super::claims::Claims;
@@ -13,6 +18,9 @@ use crate::Gateway;
 use crate::fault::Fault;
 use crate::signed::Incoming;
 use crate::telemetry;
+
+/// As [`Writer::keep_alive`] asks for.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Content that is durable.
 #[derive(Clone, Debug)]
@@ -34,12 +42,13 @@ pub struct PartOf {
     pub number: u32,
 }
 
-/// Writes a body to a file. Nothing is visible before all of it was checked.
+/// Writes a body to a file. Nothing is visible before all of it was checked. Its memory counts for `user`.
 ///
 /// # Errors
 /// [`Fault::WrongContent`] if it is not what the caller says; else what keeps it from being read or stored.
 pub async fn put(
     gateway: &Gateway,
+    user: PrincipalId,
     client: &Client,
     path: &str,
     incoming: Incoming,
@@ -51,7 +60,7 @@ pub async fn put(
     // A caller who may not write here, or has no room left, is refused before the content is sent. Short content that is on its
     // way anyhow is read first, which saves calls.
     let read_first = if incoming.awaits_continue() { MAX_INLINE_BYTES as u64 } else { Writer::SHORT_BYTES };
-    let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
+    let mut body = Cutter::new(&gateway.incoming, user, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
     // Inline content is sealed by the metadata service, with the cluster's keys alone.
     let mut writer = if length > read_first || claims.customer_key.is_some() {
         let (client, path) = (client.clone(), path.to_owned());
@@ -97,6 +106,7 @@ async fn put_small(
 /// As [`put`].
 pub async fn put_part(
     gateway: &Gateway,
+    user: PrincipalId,
     client: &Client,
     path: &str,
     part: PartOf,
@@ -105,7 +115,7 @@ pub async fn put_part(
 ) -> Result<Stored, Fault> {
     let length = incoming.length().unwrap_or(0);
     let md5_bytes = gateway.behaviour.md5_bytes;
-    let mut body = Cutter::new(&gateway.incoming, incoming, claims, SHORT_CHUNKS_OF_PART, md5_bytes)?;
+    let mut body = Cutter::new(&gateway.incoming, user, incoming, claims, SHORT_CHUNKS_OF_PART, md5_bytes)?;
     body.skip_content_hash(claims);
     let (client, path) = (client.clone(), path.to_owned());
     let mut writer = begun(async move { client.write_part(&path, part.upload, length).await }).await?;
@@ -139,7 +149,14 @@ async fn pour(body: &mut Cutter, claims: &Claims, writer: &mut Writer) -> Result
         writer.encrypt_with(key.clone())?;
     }
     while !body.has_ended() {
-        let chunk = body.next().await?;
+        let mut next = pin!(body.next());
+        let chunk = loop {
+            match timeout(KEEP_ALIVE, &mut next).await {
+                Ok(chunk) => break chunk?,
+                // Boxed, because few bodies need it.
+                Err(_) => Box::pin(writer.keep_alive()).await?,
+            }
+        };
         if !chunk.plain.bytes().is_empty() {
             writer.push_chunk(chunk.plain, chunk.permit).await?;
         }

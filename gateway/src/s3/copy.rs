@@ -194,9 +194,11 @@ async fn rewrite(
     let options =
         PutOptions { if_version, content_type, user_metadata, tags, lock: own.lock, ..Default::default() };
     let (gateway, client, path) = (request.gateway.clone(), request.client().clone(), request.path());
+    let user = request.account();
     let incoming = source.read(&client, ReadRange::default()).await?;
     let work = async move {
-        let done = store::put(&gateway, &client, &path, incoming, &claims, options).await.map_err(failure)?;
+        let done =
+            store::put(&gateway, user, &client, &path, incoming, &claims, options).await.map_err(failure)?;
         let mut headers = HeaderMap::new();
         versions::show_new(&versions::name(done.version, done.own_id), &mut headers);
         lifecycle::show_expiration(done.expiration.as_ref(), &mut headers);
@@ -252,10 +254,12 @@ pub async fn part(request: &Request) -> Result<Response, S3Error> {
     };
     let claims = multipart::claims_of_part(request, part, Claims::default()).await?;
     let (gateway, client, path) = (request.gateway.clone(), request.client().clone(), request.path());
+    let user = request.account();
     let incoming = source.read(&client, range).await?;
     let work = async move {
-        let done =
-            store::put_part(&gateway, &client, &path, part, incoming, &claims).await.map_err(failure)?;
+        let done = store::put_part(&gateway, user, &client, &path, part, incoming, &claims)
+            .await
+            .map_err(failure)?;
         Ok::<_, S3Error>(result(
             "CopyPartResult",
             &done.etag,

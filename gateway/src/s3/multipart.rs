@@ -170,7 +170,8 @@ pub async fn put_part(request: &Request, body: Body) -> Result<Response, S3Error
     let claims = claims_of_part(request, part, claims(request.headers())?).await?;
     let incoming = Incoming::signed(&request.caller, request.headers(), body)?;
     let (client, path) = (request.client(), request.path());
-    let done = store::put_part(&request.gateway, client, &path, part, incoming, &claims).await?;
+    let done =
+        store::put_part(&request.gateway, request.account(), client, &path, part, incoming, &claims).await?;
     Ok(stored(&done.etag, done.checksum.as_ref().map(OfObject::of_content).as_ref()))
 }
 

@@ -110,7 +110,8 @@ pub async fn write(request: &Request, incoming: Incoming) -> Result<Stored, S3Er
     let if_version = condition(client, &path, request.headers()).await?;
     let lock = locks::of_headers(request.headers())?;
     let options = PutOptions { if_version, content_type, user_metadata, tags, lock, ..Default::default() };
-    let done = store::put(&request.gateway, client, &path, incoming, &claims, options).await;
+    let done =
+        store::put(&request.gateway, request.account(), client, &path, incoming, &claims, options).await;
     done.map_err(|fault| locks::error(fault, "InvalidRequest"))
 }
 

@@ -75,6 +75,11 @@ impl Request {
         &self.caller.client
     }
 
+    /// For whom the memory of its body counts. A caller whose signature is not checked yet counts as anonymous.
+    pub fn account(&self) -> PrincipalId {
+        self.caller.user.unwrap_or(PrincipalId::EVERYONE)
+    }
+
     pub fn headers(&self) -> &HeaderMap {
         &self.head.headers
     }

@@ -162,28 +162,35 @@ async fn upload(State(web): State<Web>, request: Request) -> Answer {
     let (head, body) = request.into_parts();
     query(&head, [])?;
     let path = path(&head)?;
-    let client = web.client(&head).await?;
+    let (client, user) = web.callers.caller(&web.gateway, &head).await?;
     let incoming = Incoming::plain(&head.headers, body)?;
-    receive(&web, &client, path, &head, incoming).await
+    receive(&web, user, &client, path, &head, incoming).await
 }
 
 /// The same for forms, and for programs that can only POST.
 async fn upload_to(State(web): State<Web>, request: Request) -> Answer {
     let (mut head, body) = request.into_parts();
     let [path] = query(&head, ["path"])?;
-    let client = web.client(&head).await?;
+    let (client, user) = web.callers.caller(&web.gateway, &head).await?;
     let (path, incoming) = posted::read(path, &mut head.headers, body).await?;
-    receive(&web, &client, path, &head, incoming).await
+    receive(&web, user, &client, path, &head, incoming).await
 }
 
-async fn receive(web: &Web, client: &Client, path: String, head: &Parts, incoming: Incoming) -> Answer {
+async fn receive(
+    web: &Web,
+    user: dfs_types::PrincipalId,
+    client: &Client,
+    path: String,
+    head: &Parts,
+    incoming: Incoming,
+) -> Answer {
     ranges::check_whole(&head.headers, incoming.length())?;
     let claims = Claims::of(&head.headers)?;
     let if_version = conditions::for_write(client, &path, &head.headers).await?;
     own_headers::redirect(&head.headers).map_err(|error| Fault::malformed(error.message()))?;
     let (content_type, user_metadata) = headers::keep(&head.headers);
     let options = PutOptions { if_version, content_type, user_metadata, ..Default::default() };
-    let stored = store::put(&web.gateway, client, &path, incoming, &claims, options).await?;
+    let stored = store::put(&web.gateway, user, client, &path, incoming, &claims, options).await?;
     Ok(created(path, &stored))
 }
 

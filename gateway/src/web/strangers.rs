@@ -6,8 +6,11 @@ use std::net::SocketAddr;
 use axum::extract::ConnectInfo;
 use dfs_client::Memory;
 use dfs_types::PrincipalId;
-use dfs_types::limits::{LINK_CONTENT_BYTES, STRANGERS_RESERVE_BYTES};
+use dfs_types::limits::STRANGERS_RESERVE_BYTES;
 use http::request::Parts;
+
+use crate::content::upload_memory::UploadMemory;
+use crate::memory::MemoryPlan;
 
 /// The memory of all strangers together. Clones are the same memory.
 #[derive(Clone)]
@@ -16,11 +19,16 @@ pub struct SharedMemory {
     pub content: Memory,
     /// For what a request cannot do without.
     pub reserve: Memory,
+    pub uploads: UploadMemory,
 }
 
-impl Default for SharedMemory {
-    fn default() -> Self {
-        Self { content: Memory::new(LINK_CONTENT_BYTES), reserve: Memory::new(STRANGERS_RESERVE_BYTES) }
+impl SharedMemory {
+    pub fn new(plan: &MemoryPlan) -> Self {
+        Self {
+            content: Memory::new(plan.link_downloads),
+            reserve: Memory::new(STRANGERS_RESERVE_BYTES),
+            uploads: UploadMemory::new(plan.link_uploads),
+        }
     }
 }
 

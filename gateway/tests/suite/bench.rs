@@ -97,6 +97,7 @@ impl Bench {
             metadata: cluster.metadata.clone(),
             domain: String::new(),
             socket_dir: None,
+            memory: gateway::memory::MemoryPlan::LEAST,
             cache_bytes: GATEWAY_CACHE_BYTES,
             behaviour: Behaviour { region: "us-east-1".to_owned(), hosts: Vec::new(), md5_bytes: 64 * MIB },
             ipfs: ipfs::Options { hosts: vec!["localhost".to_owned()], denylist, ..Default::default() },

@@ -350,7 +350,7 @@ impl Ipfs {
         let Asked { head, wanted, path, .. } = *asked;
         let published = crate::plain_http::published(&self.published, head);
         let anywhere = Anywhere { published, elsewhere, from: client_address(head) };
-        let SharedMemory { content: memory, reserve } = self.memory.clone();
+        let SharedMemory { content: memory, reserve, .. } = self.memory.clone();
         let source = Source { anywhere, memory, reserve, denylist: Denylist::default() };
         self.denylist.check_block(&path.cid)?;
         let found = resolve(&source, path).await?;

@@ -91,9 +91,7 @@ async fn open(State(links): State<Links>, head: Parts) -> Response {
 
 async fn receive(State(links): State<Links>, head: Parts, body: Body) -> Response {
     kept_private(match links.visit(&head).await {
-        Ok((request, visitor)) => {
-            upload::receive(&links.uploads, &visitor, &request, &head.headers, body).await
-        }
+        Ok((request, visitor)) => upload::receive(&links.uploads, &visitor, &request, &head, body).await,
         // It comes from the page, which has a form for the password.
         Err(error) if head.headers.contains_key(ORIGIN) => error.as_text(),
         Err(error) => pages::with_challenge(error.as_text()),

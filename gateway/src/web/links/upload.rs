@@ -10,7 +10,8 @@ use dfs_client::{DfsError, ErrorCode, PutOptions};
 use dfs_types::media_types;
 use dfs_types::path::{FILE_NAME_RULE, check_file_name};
 use http::header::{CACHE_CONTROL, RETRY_AFTER};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
 
 use super::request::LinkRequest;
 use super::reservations::Reservations;
@@ -20,7 +21,7 @@ use crate::content::ranges;
 use crate::content::store::{self, Claims};
 use crate::fault::Fault;
 use crate::signed::Incoming;
-use crate::web::strangers::SharedMemory;
+use crate::web::strangers::{SharedMemory, network};
 
 #[derive(Clone)]
 pub struct Uploads {
@@ -31,7 +32,7 @@ pub struct Uploads {
 
 impl Uploads {
     pub fn new(gateway: &Gateway, memory: &SharedMemory) -> Self {
-        let gateway = Gateway { incoming: memory.content.clone(), ..gateway.clone() };
+        let gateway = Gateway { incoming: memory.uploads.clone(), ..gateway.clone() };
         Self { gateway, reservations: Reservations::default() }
     }
 }
@@ -41,10 +42,10 @@ pub async fn receive(
     uploads: &Uploads,
     visitor: &Visitor,
     request: &LinkRequest,
-    headers: &HeaderMap,
+    head: &Parts,
     body: Body,
 ) -> Response {
-    let (status, text) = match put(uploads, visitor, request, headers, body).await {
+    let (status, text) = match put(uploads, visitor, request, head, body).await {
         Ok(()) => return StatusCode::CREATED.into_response(),
         Err(fault) => refusal(&fault),
     };
@@ -59,12 +60,12 @@ async fn put(
     Uploads { gateway, reservations }: &Uploads,
     visitor: &Visitor,
     request: &LinkRequest,
-    headers: &HeaderMap,
+    head: &Parts,
     body: Body,
 ) -> Result<(), Fault> {
     let allowance =
         visitor.upload.ok_or_else(|| DfsError::new(ErrorCode::NotFound, "this link only reads"))?;
-    let name = &request.path;
+    let (name, headers) = (&request.path, &head.headers);
     check_file_name(name)?;
     let incoming = Incoming::plain(headers, body)?;
     let length = incoming.length().ok_or(Fault::NoLength)?;
@@ -80,7 +81,7 @@ async fn put(
     // Never the visitor's own claim. Whatever the type, gateways serve content in a sandbox (`content/read.rs`).
     let content_type = media_types::by_name(name).unwrap_or_default().to_owned();
     let options = PutOptions { content_type, ..PutOptions::default() };
-    store::put(gateway, &visitor.client, &path, incoming, &Claims::default(), options).await?;
+    store::put(gateway, network(head), &visitor.client, &path, incoming, &Claims::default(), options).await?;
     Ok(())
 }
 

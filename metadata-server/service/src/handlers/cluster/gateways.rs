@@ -68,6 +68,8 @@ impl Operations {
             silent_ms: 0,
             quick_build: heartbeat.quick_build,
             program_replaced: heartbeat.program_replaced,
+            memory_bytes: heartbeat.memory_bytes,
+            cut_for_memory: heartbeat.cut_for_memory,
         };
         self.note_traffic(v1::TrafficSource::Gateway, heartbeat.traffic.as_deref());
         // A gateway that moves chunks calls the leader.
