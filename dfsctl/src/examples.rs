@@ -94,6 +94,13 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["key", "add"], "dfsctl key add secrets/authority/master.key"),
     (&["key", "prune"], "dfsctl key prune secrets/authority/master.key"),
     (&["key", "ls"], "dfsctl key ls secrets/authority/master.key"),
+    (
+        &["bench", "cluster"],
+        "dfsctl bench cluster                                      the cluster of this dfsctl\n  \
+         dfsctl bench cluster --endpoint http://minio.example:9000  any S3 server, with AWS_ variables\n  \
+         dfsctl bench cluster --env s3.env --seconds 20 --space 40G\n  \
+         dfsctl bench cluster --row put-8m-64,get-8m-4-slow16 --output json",
+    ),
     (&["bench", "write"], "dfsctl bench write --size 1G --files 2"),
     (&["bench", "read"], "dfsctl bench read --size 1G --files 2"),
     (&["bench", "small-write"], "dfsctl bench small-write --count 20000 --parallel 16"),

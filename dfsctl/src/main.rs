@@ -235,6 +235,7 @@ fn main() -> ExitCode {
     };
     // These watch for signals themselves: `serve` and `dev` stop their servers first, and a mount commits what it has.
     let watches_signals = matches!(cli.command, Command::Serve(_) | Command::Dev(_) | Command::Mount(_))
+        || matches!(&cli.command, Command::Bench(args) if args.watches_signals())
         || matches!(&cli.command, Command::Kubernetes(args) if args.watches_signals());
     let span = tracing::info_span!("command", otel.name = named, otel.kind = "client");
     let work = async {

@@ -171,6 +171,8 @@ const NOT_SHOWN: &[&str] = &[
     // `serve-keys` compares its fields with the row.
     "serve",
     "bench s3",
+    // `bench-cluster` compares its fields with the row.
+    "bench cluster",
     "bench cid",
     // It never ends.
     "bench bare",

@@ -374,6 +374,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::IP_FAMILIES,
     serve::EXPIRY,
     serve::CSI_PROVISIONER,
+    serve::BENCH_CLUSTER,
     serve::EMPTIED_BUCKET,
     tutorial::TUTORIAL,
     typed_values::TYPED_VALUES,

@@ -156,6 +156,14 @@ pub const EXPIRY: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const BENCH_CLUSTER: Scenario = Scenario {
+    name: "bench-cluster",
+    about: "dfsctl bench cluster measures a new server without arguments, counts refusals, notices wrong content, and leaves \
+            nothing behind after signals and failures. It deletes no object that it did not put.",
+    run: |_| run_script("bench_cluster.py"),
+    ..Scenario::DEFAULT
+};
+
 fn run_with_clock(script: &str) -> Result<()> {
     needs::file(clock::LIBRARY, "libfaketime")?;
     run_script(script)

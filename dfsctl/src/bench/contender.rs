@@ -23,7 +23,7 @@ pub(super) struct Contender {
     /// Its own, so that no content is deduplicated between two buckets of one cluster.
     pattern: Arc<Pattern>,
     /// New in each run, so that nothing is overwritten.
-    prefix: String,
+    pub prefix: String,
     /// By folder.
     stored: BTreeMap<String, Vec<Stored>>,
 }
@@ -55,7 +55,9 @@ impl Contender {
     /// How many objects its server is to hold before this row is measured, if it is set. Listings and cold gets have their own.
     pub fn population(&self, row: &Row) -> Option<usize> {
         match (&self.interface, row.operation) {
-            (Interface::Sdk(_), _) | (_, Operation::List { .. } | Operation::ColdGet) => None,
+            (Interface::Sdk(_), _) | (_, Operation::List { .. } | Operation::ColdGet | Operation::Mix) => {
+                None
+            }
             (Interface::S3(server), _) => server.objects,
         }
     }
@@ -87,10 +89,12 @@ impl Contender {
             time,
             max_requests,
         };
-        let mut turn = load.run(&self.pids).await.map_err(|mut error| {
+        let named = |mut error: CliError| {
             error.message = format!("{} at {}: {}", self.name, row.name, error.message);
             error
-        })?;
+        };
+        let mut turn = load.run(&self.pids).await.map_err(named)?;
+        turn.failures.first_error = turn.failures.first_error.map(named);
         stored.append(&mut turn.stored);
         Ok(turn)
     }

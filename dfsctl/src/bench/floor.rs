@@ -100,7 +100,7 @@ impl Floor {
         let saved_locally = (route.overhead * route.local_share).min(1.0) * 2.0 * aes;
         // Seconds for a GiB: of all cores together, and of a part that more cores do not make faster.
         let (cpu, serial) = match row.operation {
-            _ if row.size < LARGE_BYTES => return None,
+            _ if row.size < LARGE_BYTES || row.bystanders.is_some() => return None,
             Operation::Put => {
                 let md5 = if row.size <= MD5_BYTES { self.md5_s_per_gib } else { 0.0 };
                 // The plaintext of each chunk, the sealed chunk, and the whole content behind its first chunk.
@@ -122,7 +122,7 @@ impl Floor {
             Operation::Get | Operation::ColdGet => {
                 (self.read_s_per_gib + tls_hop - saved_locally + blake3 + aes + client_hop, 0.0)
             }
-            Operation::Head | Operation::List { .. } => return None,
+            Operation::Head | Operation::List { .. } | Operation::Mix => return None,
         };
         let gib = row.size as f64 / GIB;
         Some(Bound {

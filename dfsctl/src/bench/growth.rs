@@ -12,7 +12,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
-use dfs_client::{Client, Listing, Progress};
+use dfs_client::restore::copy_all;
+use dfs_client::{Client, Listing, Progress, v1};
 use dfs_types::{DfsError, Entropy, ErrorCode, OsEntropy};
 use futures::{Stream, StreamExt, TryStreamExt};
 use serde::Serialize;
@@ -52,6 +53,9 @@ pub(super) struct Growth {
     /// How many at the same time
     #[arg(long, default_value_t = 16, value_parser = crate::flag_values::count(0..=usize::MAX))]
     parallel: usize,
+    /// Make the files between the measurements as copies of the first 10,000, in batches. That is faster than putting them
+    #[arg(long)]
+    fill_with_copies: bool,
     /// Gets and stats of single files at each size; lists are a fiftieth of it
     #[arg(long, default_value_t = 5_000, value_parser = crate::flag_values::count(50..=u32::MAX))]
     reads: u32,
@@ -188,10 +192,15 @@ pub(super) async fn run(args: &Growth, context: &Context) -> Result<(), CliError
     let bar = Bar::follow(context.output, &progress, Some(u64::from(count.saturating_sub(made))));
     for size in steps(made, count) {
         // Of each step the last part is measured: a tenth of all files, and of the first step a half.
-        let measured = (size / 10).max(FIRST / 2).min((size - made).div_ceil(2));
+        let part = if args.fill_with_copies { (size / 10).min(FIRST) } else { size / 10 };
+        let measured = part.max(FIRST / 2).min((size - made).div_ceil(2));
         for start in (made..size - measured).step_by(BATCH) {
             let end = (size - measured).min(start.saturating_add(BATCH as u32));
-            put(&client, args, &files, start..end, &progress).await?;
+            if args.fill_with_copies && start >= FIRST {
+                copy(&client, &files, start..end, &progress).await?;
+            } else {
+                put(&client, args, &files, start..end, &progress).await?;
+            }
         }
         let work = put(&client, args, &files, size - measured..size, &progress);
         let puts = cost(&servers, work).await?;
@@ -224,6 +233,17 @@ async fn put(
         latencies.extend(write_all(client, &paths, args.size, args.parallel, progress).await?.1);
     }
     Ok(latencies)
+}
+
+async fn copy(
+    client: &Client,
+    files: &Files<'_>,
+    which: Range<u32>,
+    progress: &Progress,
+) -> Result<(), CliError> {
+    let copy = |n| v1::BatchedCopy { from: files.path(n % FIRST), to: files.path(n), ..Default::default() };
+    let versions = copy_all(client, which.map(copy).collect(), progress).await;
+    Ok(versions.into_iter().try_for_each(|version| version.map(drop))?)
 }
 
 /// Reads, when there are `size` files.

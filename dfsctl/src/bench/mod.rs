@@ -6,18 +6,25 @@
 
 mod bare;
 mod cid;
+mod cluster;
 mod contender;
 mod floor;
 mod growth;
 mod interface;
 mod machine;
+mod mix;
+mod pace;
 mod pattern;
+mod report;
 mod rest;
 mod row;
 mod rows;
 mod s3;
 mod s3_client;
+mod scratch_bucket;
 mod servers;
+mod space;
+mod tally;
 mod transfers;
 mod turn;
 
@@ -36,15 +43,27 @@ use crate::{CliError, Context, format};
 /// Measure throughput and small operations
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl bench write --size 1G\n  dfsctl bench read --size 1G          what `bench write` left\n  dfsctl bench small-write --count 20000 --parallel 16\n  dfsctl bench rest-list --count 10000\n  dfsctl bench growth --count 1000000   takes half an hour\n  dfsctl bench growth --folder growth/1a2b3c4d   measures again with the files of an earlier run\n\nFiles are kept in dfs://bench/ for `read` and `small-read`; --clean removes them."
+    after_help = "Examples:\n  dfsctl bench cluster                 measures S3, prints a table, and cleans up\n  dfsctl bench write --size 1G\n  dfsctl bench read --size 1G          what `bench write` left\n  dfsctl bench small-write --count 20000 --parallel 16\n  dfsctl bench rest-list --count 10000\n  dfsctl bench growth --count 1000000   takes half an hour\n  dfsctl bench growth --folder growth/1a2b3c4d   measures again with the files of an earlier run\n\nFiles are kept in dfs://bench/ for `read` and `small-read`; --clean removes them."
 )]
 pub(crate) struct BenchArgs {
     #[command(subcommand)]
     command: BenchCommand,
 }
 
+impl BenchArgs {
+    pub(crate) fn watches_signals(&self) -> bool {
+        matches!(self.command, BenchCommand::Cluster(_))
+    }
+}
+
 #[derive(Subcommand, Debug)]
 enum BenchCommand {
+    /// Measure this cluster or any S3 server under many kinds of load, print a table, and clean up
+    ///
+    /// Measures 1 to 256 streams, slow and paused clients beside fast ones, and a mix with deletes and lists. Every byte that
+    /// is read is checked. The run takes about two minutes, in a new bucket that it removes at the end, also after Ctrl-C.
+    /// The table has no host names or credentials. The exit code is 0 only if no request failed and the bucket is gone.
+    Cluster(cluster::ClusterBench),
     /// Put large files
     Write(Large),
     /// Get files that `write` or `small-write` put
@@ -128,11 +147,13 @@ struct Figures {
 pub(crate) async fn run(args: BenchArgs, context: &Context) -> Result<(), CliError> {
     let uses_cluster = match &args.command {
         BenchCommand::S3(s3) => !s3.names_servers(),
+        BenchCommand::Cluster(cluster) => !cluster.names_server(),
         BenchCommand::Bare(_) => false,
         _ => true,
     };
     crate::quick_builds::warn_before_benchmark(context, uses_cluster).await;
     match &args.command {
+        BenchCommand::Cluster(cluster) => return cluster::run(cluster, context).await,
         BenchCommand::RestList(list) => return rest::run(list, context).await,
         BenchCommand::Growth(growth) => return growth::run(growth, context).await,
         BenchCommand::S3(s3) => return s3::run(s3, context).await,
@@ -156,7 +177,8 @@ pub(crate) async fn run(args: BenchArgs, context: &Context) -> Result<(), CliErr
         BenchCommand::SmallRead(small) => {
             ("small-read", &small.common, small.paths(), small.size, small.parallel, false)
         }
-        BenchCommand::RestList(_)
+        BenchCommand::Cluster(_)
+        | BenchCommand::RestList(_)
         | BenchCommand::Growth(_)
         | BenchCommand::S3(_)
         | BenchCommand::Cid(_)

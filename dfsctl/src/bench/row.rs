@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use super::pace::Pace;
 use crate::format;
 
 /// What `--row all` stands for.
@@ -29,6 +30,15 @@ pub(super) enum Operation {
     List {
         keys: usize,
     },
+    /// The cycle of [`super::mix`].
+    Mix,
+}
+
+/// Clients that send the row's request beside its streams. Only their failures are counted.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) struct Bystanders {
+    pub clients: usize,
+    pub pace: Pace,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -37,6 +47,7 @@ pub(super) struct Row {
     pub operation: Operation,
     pub size: u64,
     pub streams: usize,
+    pub bystanders: Option<Bystanders>,
 }
 
 /// The value of one `--row`.
@@ -64,26 +75,64 @@ impl FromStr for Row {
             size @ 1..=MAX_OBJECT_BYTES => Ok(size),
             _ => Err(format!("{name}: an object has 1 byte to 5G")),
         };
-        let (operation, size, streams) = match name.split('-').collect::<Vec<_>>()[..] {
+        let mut words: Vec<_> = name.split('-').collect();
+        let mut bystanders = None;
+        let beside = match words[..] {
+            ["put" | "get", _, _, last] if last.starts_with("slow") => Some((Pace::Slow, &last[4..])),
+            ["get", _, _, last] => last.strip_prefix("paused").map(|clients| (Pace::Paused, clients)),
+            _ => None,
+        };
+        if let Some((pace, clients)) = beside {
+            bystanders = Some(Bystanders { clients: count(clients, MAX_STREAMS)?, pace });
+            words.pop();
+        }
+        let (operation, size, streams) = match words[..] {
+            ["mix", bytes, streams] => (Operation::Mix, size(bytes)?, streams),
             ["put", bytes, streams] => (Operation::Put, size(bytes)?, streams),
             ["get", bytes, streams] => (Operation::Get, size(bytes)?, streams),
             ["cold", bytes, streams] => (Operation::ColdGet, size(bytes)?, streams),
             ["head", streams] => (Operation::Head, LOOKED_AT_BYTES, streams),
             ["list", keys] => (Operation::List { keys: count(keys, MAX_KEYS)? }, LOOKED_AT_BYTES, "1"),
             _ => {
-                let forms = "put-SIZE-STREAMS, get-SIZE-STREAMS, cold-SIZE-STREAMS, head-STREAMS, list-KEYS";
-                return Err(format!("write {forms} or all"));
+                return Err("write put-SIZE-STREAMS, get-SIZE-STREAMS, cold-SIZE-STREAMS, mix-SIZE-STREAMS, \
+                            head-STREAMS, list-KEYS or all. A put may end in -slowN, and a get in -slowN or -pausedN"
+                    .to_owned());
             }
         };
-        Ok(Self { name: name.to_owned(), operation, size, streams: count(streams, MAX_STREAMS)? })
+        Ok(Self { name: name.to_owned(), operation, size, streams: count(streams, MAX_STREAMS)?, bystanders })
     }
 }
 
 impl Row {
+    /// The puts that make objects for this row to read.
+    pub fn fill(&self, streams: usize) -> Self {
+        Self { operation: Operation::Put, streams, bystanders: None, ..self.clone() }
+    }
+
+    /// Its streams and its bystanders.
+    pub fn clients(&self) -> usize {
+        self.streams + self.bystanders.map_or(0, |bystanders| bystanders.clients)
+    }
+
+    /// What one request, or one cycle of a mix, adds to the server.
+    pub fn bytes_stored_each(&self) -> u64 {
+        match self.operation {
+            Operation::Put => self.size,
+            Operation::Mix => self.size * super::mix::PUTS_PER_CYCLE,
+            Operation::Get | Operation::ColdGet | Operation::Head | Operation::List { .. } => 0,
+        }
+    }
+
+    /// How many requests or cycles may begin if they are to store at most `bytes`. Each client has at least one.
+    pub fn max_requests(&self, bytes: u64) -> usize {
+        let fitting = bytes.checked_div(self.bytes_stored_each());
+        fitting.map_or(usize::MAX, |requests| (requests as usize).max(self.clients()))
+    }
+
     /// How many objects must exist before the row is measured.
     pub fn working_set(&self) -> usize {
         match self.operation {
-            Operation::Put | Operation::ColdGet => 0,
+            Operation::Put | Operation::ColdGet | Operation::Mix => 0,
             Operation::Get | Operation::Head => {
                 (WORKING_SET_BYTES / self.size).clamp(1, WORKING_SET_OBJECTS) as usize
             }
@@ -106,6 +155,7 @@ impl Operation {
             Self::Put => "put",
             Self::Get | Self::ColdGet => "get",
             Self::Head => "head",
+            Self::Mix => "mix",
             Self::List { .. } => "list",
         }
     }
@@ -125,6 +175,18 @@ mod tests {
             ["", "put", "put-4k", "put-0-1", "get-4k-0", "get-6g-1", "head-2000", "list-x", "head-1,"]
         {
             assert!(wrong.parse::<Rows>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn bystanders_follow_the_streams_and_take_space_too() {
+        let row: Row = "put-8m-4-slow16".parse().unwrap();
+        assert_eq!(row.bystanders, Some(Bystanders { clients: 16, pace: Pace::Slow }));
+        assert_eq!([0, 256 << 20].map(|bytes| row.max_requests(bytes)), [20, 32]);
+        assert_eq!("get-8m-1-paused8".parse::<Row>().unwrap().max_requests(0), usize::MAX);
+        assert_eq!("mix-1m-2".parse::<Row>().unwrap().max_requests(10 << 20), 5);
+        for wrong in ["put-8m-4-paused8", "get-8m-4-slow", "get-8m-4-slow0", "mix-4k-1-slow1", "get-8m-4-8"] {
+            assert!(wrong.parse::<Row>().is_err(), "{wrong}");
         }
     }
 }

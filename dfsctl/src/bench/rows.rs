@@ -15,6 +15,7 @@ use super::floor::{Floor, Route};
 use super::interface::Interface;
 use super::percentile;
 use super::row::{Operation, Row, Rows};
+use super::tally::Failures;
 use super::turn::Turn;
 use crate::{CliError, Output, format, table};
 
@@ -22,8 +23,10 @@ use crate::{CliError, Output, format, table};
 const WARM_UP_DIVISOR: u32 = 5;
 /// A warm-up puts no larger object, to save time and disk space.
 const WARM_UP_OBJECT_BYTES: u64 = 16 << 20;
+/// Nor does a warm-up that stores objects have more streams.
+const WARM_UP_STREAMS: usize = 16;
 /// Streams that put a working set.
-const FILL_STREAMS: usize = 8;
+pub(super) const FILL_STREAMS: usize = 8;
 /// Streams that put a population, which is large.
 const POPULATION_STREAMS: usize = 64;
 /// Progress is shown after so many puts.
@@ -37,7 +40,8 @@ const DEFAULT_OVERHEAD: f64 = 3.0;
 #[derive(clap::Args, Debug)]
 pub(super) struct RowArgs {
     /// Measure these rows instead: put-SIZE-STREAMS, get-SIZE-STREAMS, cold-SIZE-STREAMS (gets of objects that were never
-    /// read), head-STREAMS, list-KEYS, or `all` for the 17 usual ones.
+    /// read), mix-SIZE-STREAMS (with deletes and lists), head-STREAMS, list-KEYS, or `all` for the 17 usual ones. After a put
+    /// or get, -slowN adds N clients at 2 MB/s. After a get, -pausedN adds N clients that have stopped reading.
     /// A line BENCH_BUCKET in the file of a server replaces --bucket for it. With a line BENCH_OBJECTS=N it first
     /// gets N objects of the row's size, and gets and heads draw from all of them
     #[arg(long, value_name = "ROW,ROW", conflicts_with_all = ["count", "size", "parallel", "large"])]
@@ -55,7 +59,7 @@ pub(super) struct RowArgs {
     floor: Option<PathBuf>,
 }
 
-fn parse_seconds(text: &str) -> Result<Duration, String> {
+pub(super) fn parse_seconds(text: &str) -> Result<Duration, String> {
     let with_unit = || format::parse_duration_ms(text).ok().map(|ms| ms as f64 / 1000.0);
     let seconds =
         text.parse::<f64>().ok().or_else(with_unit).filter(|seconds| (0.001..=3600.0).contains(seconds));
@@ -72,22 +76,27 @@ impl RowArgs {
 pub(super) struct Comparison {
     rows: Vec<Measured>,
     floor: Option<Floor>,
+    /// Of all turns that count.
+    #[serde(skip)]
+    pub failures: Failures,
 }
 
 /// One server at one row.
 #[derive(Debug, Serialize)]
-struct Measured {
-    row: String,
+pub(super) struct Measured {
+    pub row: String,
     server: String,
     operation: &'static str,
     bytes_per_object: u64,
-    streams: usize,
-    /// In all turns together.
-    objects: usize,
-    ops_per_s: f64,
+    pub streams: usize,
+    /// Requests that succeeded, in all turns together.
+    pub objects: usize,
+    pub errors: u64,
+    pub slow_downs: u64,
+    pub ops_per_s: f64,
     turns_ops_per_s: Vec<f64>,
-    p50_ms: f64,
-    p99_ms: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
     /// For one object, of the server and this process together. None if the server's processes are not known.
     cpu_ms: Option<f64>,
     client_cpu_ms: f64,
@@ -132,8 +141,9 @@ pub(super) async fn compare(
                     .push(take_turn(&mut contenders[index], row, args.turn_seconds, args.turn_bytes).await?);
             }
         }
-        for (contender, turns) in contenders.iter().zip(&taken) {
-            let mut measured = Measured::of(row, &contender.name, turns);
+        for (contender, turns) in contenders.iter().zip(taken) {
+            let mut measured = Measured::of(row, &contender.name, &turns);
+            turns.into_iter().for_each(|turn| comparison.failures.add(turn.failures));
             if let Some(bound) = comparison.floor.as_ref().and_then(|floor| floor.of(row, route(contender)?))
             {
                 (measured.floor_cpu_ms, measured.floor_ops_per_s) =
@@ -163,17 +173,20 @@ async fn prepare(
         Some(objects) => (objects, POPULATION_STREAMS),
         None => (row.working_set(), FILL_STREAMS),
     };
-    let fill = Row { operation: Operation::Put, streams, ..row.clone() };
+    let fill = row.fill(streams);
     while let missing @ 1.. = wanted.saturating_sub(contender.stored(&row.folder())) {
         if wanted > FILL_STEP_OBJECTS {
             output.note(format!("{}: {missing} objects are still to be put", contender.name));
         }
-        contender.run(&fill, row.folder(), 0, Duration::MAX, missing.min(FILL_STEP_OBJECTS)).await?;
+        let turn =
+            contender.run(&fill, row.folder(), 0, Duration::MAX, missing.min(FILL_STEP_OBJECTS)).await?;
+        turn.failures.require_no_error()?;
         sync().await?;
     }
     let size = if row.operation == Operation::Put { row.size.min(WARM_UP_OBJECT_BYTES) } else { row.size };
     let (time, bytes) = (args.turn_seconds / WARM_UP_DIVISOR, args.turn_bytes / u64::from(WARM_UP_DIVISOR));
-    take_turn(contender, &Row { size, ..row.clone() }, time, bytes).await.map(drop)
+    let streams = if row.bytes_stored_each() > 0 { row.streams.min(WARM_UP_STREAMS) } else { row.streams };
+    take_turn(contender, &Row { size, streams, bystanders: None, ..row.clone() }, time, bytes).await.map(drop)
 }
 
 async fn take_turn(
@@ -185,10 +198,8 @@ async fn take_turn(
     if row.operation == Operation::ColdGet {
         return take_cold_turn(contender, row, time, bytes).await;
     }
-    let puts = row.operation == Operation::Put;
-    let max_requests = if puts { ((bytes / row.size) as usize).max(row.streams) } else { usize::MAX };
-    let turn = contender.run(row, row.folder(), row.working_set(), time, max_requests).await?;
-    if puts {
+    let turn = contender.run(row, row.folder(), row.working_set(), time, row.max_requests(bytes)).await?;
+    if row.bytes_stored_each() > 0 {
         sync().await?;
     }
     Ok(turn)
@@ -202,9 +213,9 @@ async fn take_cold_turn(
     bytes: u64,
 ) -> Result<Turn, CliError> {
     let objects = ((bytes / COLD_BYTES_DIVISOR / row.size).min(COLD_OBJECTS) as usize).max(row.streams);
-    let fill = Row { operation: Operation::Put, streams: FILL_STREAMS, ..row.clone() };
+    let fill = row.fill(FILL_STREAMS);
     let folder = contender.new_folder();
-    contender.run(&fill, folder.clone(), 0, Duration::MAX, objects).await?;
+    contender.run(&fill, folder.clone(), 0, Duration::MAX, objects).await?.failures.require_no_error()?;
     sync().await?;
     contender.run(row, folder, objects, time, objects).await
 }
@@ -216,7 +227,7 @@ async fn sync() -> Result<(), CliError> {
 }
 
 impl Measured {
-    fn of(row: &Row, server: &str, turns: &[Turn]) -> Self {
+    pub fn of(row: &Row, server: &str, turns: &[Turn]) -> Self {
         let objects = |turn: &Turn| turn.latencies.len() as f64;
         let rates: Vec<f64> = turns.iter().map(|turn| objects(turn) / turn.elapsed.as_secs_f64()).collect();
         let cpu_ms: Option<Vec<f64>> =
@@ -234,6 +245,8 @@ impl Measured {
             bytes_per_object: row.size,
             streams: row.streams,
             objects: latencies.len(),
+            errors: turns.iter().map(|turn| turn.failures.errors).sum(),
+            slow_downs: turns.iter().map(|turn| turn.failures.slow_downs).sum(),
             ops_per_s: median(rates.clone()),
             turns_ops_per_s: rates,
             p50_ms: percentile(&latencies, 50),
@@ -265,9 +278,21 @@ impl Comparison {
                 number(Some(measured.p99_ms)),
                 number(measured.cpu_ms),
                 number(measured.cpu_ms.zip(measured.floor_cpu_ms).map(|(cpu, floor)| cpu / floor)),
+                measured.errors.to_string(),
+                measured.slow_downs.to_string(),
             ]
         });
-        let header = ["ROW", "SERVER", "OBJECTS/S", "P50 MS", "P99 MS", "CPU MS EACH", "CPU / FLOOR"];
+        let header = [
+            "ROW",
+            "SERVER",
+            "OBJECTS/S",
+            "P50 MS",
+            "P99 MS",
+            "CPU MS EACH",
+            "CPU / FLOOR",
+            "ERRORS",
+            "SLOWDOWN",
+        ];
         table::table(header, &["P50 MS"], rows)
     }
 }
@@ -287,6 +312,8 @@ mod tests {
                 servers: total.map(|total| (7, total - 0.5)).into_iter().collect(),
             },
             stored: Vec::new(),
+            failures: Failures::default(),
+            begun: objects,
         }
     }
 

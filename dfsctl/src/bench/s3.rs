@@ -111,7 +111,8 @@ pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
         let comparison =
             rows::compare(&args.rows, args.turns.unwrap_or(3), contenders, context.output).await?;
         let figures = Figures { test: "s3", runs: Vec::new(), comparison };
-        return context.output.result(&figures, || figures.comparison.text());
+        context.output.result(&figures, || figures.comparison.text())?;
+        return figures.comparison.failures.require_no_error();
     }
     for contender in &contenders {
         contender.interface.make_bucket(&contender.bucket).await?;
@@ -123,10 +124,16 @@ pub(super) async fn run(args: &S3, context: &Context) -> Result<(), CliError> {
                 for operation in [Operation::Put, Operation::Get] {
                     let name = format!("{}, {}", operation.name(), format::size(size));
                     context.output.note(format!("{}: {name}", contender.name));
-                    let row = Row { name, operation, size, streams: args.parallel.max(1) };
+                    let row = Row { name, operation, size, streams: args.parallel.max(1), bystanders: None };
                     // A folder of its own, so that the gets read each object of this turn once.
                     let folder = format!("{count}x{size}/{turn}");
-                    let taken = contender.run(&row, folder, count, Duration::MAX, count).await?;
+                    let mut taken = contender.run(&row, folder, count, Duration::MAX, count).await?;
+                    if let slow_downs @ 1.. = taken.failures.slow_downs {
+                        context
+                            .output
+                            .warning(format!("{}: {slow_downs} responses were SlowDown", contender.name));
+                    }
+                    std::mem::take(&mut taken.failures).require_no_error()?;
                     runs.push(Run::of(&contender.name, &row, taken));
                 }
             }

@@ -7,14 +7,18 @@ use std::io;
 use std::iter::empty;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use dfs_client::DfsError;
+use dfs_client::{DfsError, ErrorCode};
 use dfs_transfer::s3_remote::{Signer, tls_config};
 use dfs_types::percent;
 use dfs_types::{Clock as _, SystemClock};
 use dfsctl_kit::s3_environment::{ACCESS_KEY, CA, ENDPOINT, REGION, SECRET_KEY, value};
-use http::header::{CONNECTION, CONTENT_LENGTH, HOST};
+use futures::StreamExt as _;
+use http::header::{CONNECTION, CONTENT_LENGTH, HOST, SERVER};
 use http::{Method, Request, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -25,6 +29,7 @@ use tokio::net::TcpStream;
 use transport::{Dialer, Expect, Role, Tls};
 use zeroize::Zeroizing;
 
+use super::pace::Pace;
 use crate::CliError;
 
 type Content = UnsyncBoxBody<Bytes, Infallible>;
@@ -37,12 +42,19 @@ const MOST_TEXT: usize = 1000;
 const READ_AHEAD_BYTES: usize = 256 << 10;
 /// The name of each object stays in memory.
 const MAX_OBJECTS: usize = 10_000_000;
+/// A page of a listing has 1,000 keys of at most 1 KiB, which XML may escape.
+const MAX_DOCUMENT_BYTES: usize = 16 << 20;
+pub(super) const DEFAULT_REGION: &str = "us-east-1";
 const HTTP1: &[u8] = b"http/1.1";
 const UNSIGNED: &str = "UNSIGNED-PAYLOAD";
 
 /// An S3 server, and a key for it.
 pub(super) struct Server {
+    /// As in the URL, so perhaps without a port.
+    authority: String,
     address: String,
+    /// For a connection, and for a request with its response. None: without end.
+    pub timeout: Option<Duration>,
     /// None for plain HTTP.
     tls: Option<Arc<ClientConfig>>,
     /// For a gateway at an address that its certificate does not name.
@@ -64,76 +76,106 @@ impl Server {
     /// Reads lines like those of s3.env.
     pub fn load(file: &Path) -> Result<Self, CliError> {
         let text = crate::text_file::read(file)?;
-        let needed = |name: &str| {
-            value(&text, name)
-                .ok_or_else(|| CliError::usage(format!("{} has no line for {name}", file.display())))
-        };
+        Self::of(&file.display().to_string(), |name| value(&text, name))
+    }
+
+    /// `variable` looks up what s3.env would have. `origin` names where it looks, for messages.
+    pub fn of(origin: &str, variable: impl Fn(&str) -> Option<String>) -> Result<Self, CliError> {
+        let needed =
+            |name: &str| variable(name).ok_or_else(|| CliError::usage(format!("{origin} has no {name}")));
         let endpoint = needed(ENDPOINT)?;
-        let (scheme, address) = endpoint.split_once("://").unwrap_or_default();
-        let (tls, dialer) = match scheme {
-            "http" => (None, None),
-            "https" => {
-                let ca = needed(CA)?;
-                let pem = std::fs::read(&ca).map_err(|error| CliError::io(format!("reading {ca}"), error))?;
-                let mut config = tls_config(Some(Path::new(&ca)))?;
-                config.alpn_protocols = vec![HTTP1.to_vec()];
-                (Some(Arc::new(config)), Tls::client(&pem, None).ok().map(Dialer::new))
-            }
-            _ => return Err(CliError::usage(format!("{endpoint:?} is no URL of a server"))),
+        let (scheme, rest) = endpoint.split_once("://").unwrap_or_default();
+        let authority = rest.trim_end_matches('/');
+        let parsed = authority.parse::<http::uri::Authority>().ok().filter(|_| !authority.contains('@'));
+        let (Some(parsed), "http" | "https") = (parsed, scheme) else {
+            return Err(CliError::usage(format!(
+                "{endpoint:?} is no URL of a server, such as https://HOST:9000"
+            )));
         };
-        let data_shards = value(&text, "BENCH_DATA_SHARDS").map(|text| {
+        let (mut tls, mut dialer) = (None, None);
+        if scheme == "https" {
+            let ca = variable(CA);
+            let mut config = tls_config(ca.as_deref().map(Path::new))?;
+            config.alpn_protocols = vec![HTTP1.to_vec()];
+            tls = Some(Arc::new(config));
+            dialer = ca.and_then(|ca| Tls::client(&std::fs::read(ca).ok()?, None).ok()).map(Dialer::new);
+        }
+        let port = parsed.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 });
+        let data_shards = variable("BENCH_DATA_SHARDS").map(|text| {
             text.parse().ok().filter(|shards| *shards > 0).ok_or_else(|| {
-                CliError::usage(format!("{}: BENCH_DATA_SHARDS must be a number such as 2", file.display()))
+                CliError::usage(format!("{origin}: BENCH_DATA_SHARDS must be a number such as 2"))
             })
         });
-        let overhead = value(&text, "BENCH_OVERHEAD").map(|text| {
+        let overhead = variable("BENCH_OVERHEAD").map(|text| {
             text.parse().ok().filter(|overhead| (1.0..100.0).contains(overhead)).ok_or_else(|| {
-                CliError::usage(format!(
-                    "{}: BENCH_OVERHEAD must be a number such as 3 or 1.5",
-                    file.display()
-                ))
+                CliError::usage(format!("{origin}: BENCH_OVERHEAD must be a number such as 3 or 1.5"))
             })
         });
-        let local_share = value(&text, "BENCH_LOCAL_SHARE").map(|text| {
+        let local_share = variable("BENCH_LOCAL_SHARE").map(|text| {
             text.parse::<f64>().ok().filter(|share| (0.0..=1.0).contains(share)).ok_or_else(|| {
-                CliError::usage(format!("{}: BENCH_LOCAL_SHARE must be a number from 0 to 1", file.display()))
+                CliError::usage(format!("{origin}: BENCH_LOCAL_SHARE must be a number from 0 to 1"))
             })
         });
-        let objects = value(&text, "BENCH_OBJECTS").map(|text| {
+        let objects = variable("BENCH_OBJECTS").map(|text| {
             text.parse::<usize>().ok().filter(|objects| (1..=MAX_OBJECTS).contains(objects)).ok_or_else(
                 || {
-                    let file = file.display();
-                    CliError::usage(format!("{file}: BENCH_OBJECTS must be a number from 1 to {MAX_OBJECTS}"))
+                    CliError::usage(format!(
+                        "{origin}: BENCH_OBJECTS must be a number from 1 to {MAX_OBJECTS}"
+                    ))
                 },
             )
         });
         Ok(Self {
-            address: address.trim_end_matches('/').to_owned(),
+            authority: authority.to_owned(),
+            address: format!("{}:{port}", parsed.host()),
+            timeout: None,
             tls,
             dialer,
-            bucket: value(&text, "BENCH_BUCKET"),
+            bucket: variable("BENCH_BUCKET"),
             overhead: overhead.transpose()?,
             data_shards: data_shards.transpose()?,
             local_share: local_share.transpose()?.unwrap_or(0.0),
             objects: objects.transpose()?,
             signer: Signer {
-                region: needed(REGION)?,
+                region: variable(REGION).unwrap_or_else(|| DEFAULT_REGION.to_owned()),
                 access_key: needed(ACCESS_KEY)?,
                 secret_key: Zeroizing::new(needed(SECRET_KEY)?),
-                session_token: None,
+                session_token: variable("AWS_SESSION_TOKEN").map(Zeroizing::new),
             },
         })
     }
 
     pub async fn connect(self: &Arc<Self>) -> Result<Connection, CliError> {
+        let sender = self.within_timeout(self.dial()).await?;
+        Ok(Connection { server: Arc::clone(self), sender, is_closing: false, pace: Pace::Full })
+    }
+
+    async fn within_timeout<T>(
+        &self,
+        work: impl Future<Output = Result<T, CliError>>,
+    ) -> Result<T, CliError> {
+        let Some(timeout) = self.timeout else { return work.await };
+        tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
+            let message = format!("{} did not finish a request in {} s", self.address, timeout.as_secs());
+            Err(CliError::failed(message).with_hint("--timeout allows more time"))
+        })
+    }
+
+    async fn dial(&self) -> Result<Sender, CliError> {
         let mut sender = self.open().await;
         if let (Err(_), Some(dialer)) = (&sender, &self.dialer) {
             let stream = dialer.open(&self.address, &Expect::any(Role::Gateway), &[HTTP1]).await;
             sender = Sender::over(stream.map_err(DfsError::from)?).await;
         }
-        let sender =
-            sender.map_err(|error| CliError::io(format!("connecting to {}", self.address), error))?;
-        Ok(Connection { server: Arc::clone(self), sender, is_closing: false })
+        sender.map_err(|error| CliError::io(format!("connecting to {}", self.address), error))
+    }
+
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    pub fn region(&self) -> &str {
+        &self.signer.region
     }
 
     pub fn has_tls(&self) -> bool {
@@ -155,14 +197,43 @@ impl Server {
 pub(super) struct Connection {
     server: Arc<Server>,
     sender: Sender,
-    /// The last response had `Connection: close`, so the next request connects again.
+    /// The last response had `Connection: close` or was not read to its end, so the next request connects again.
     is_closing: bool,
+    pub pace: Pace,
 }
 
 impl Connection {
     /// Makes a bucket. It is no error if the server has it, or if the key may not do that.
     pub async fn make_bucket(&mut self, name: &str) -> Result<(), CliError> {
         self.send(Method::PUT, &format!("/{name}"), 0, empty(), &mut |_| ()).await.map(drop)
+    }
+
+    /// Sends a signed request, whose status does not matter.
+    pub async fn show_credentials(&mut self, bucket: &str) -> Result<(), CliError> {
+        self.send(Method::HEAD, &format!("/{bucket}"), 0, empty(), &mut |_| ()).await.map(drop)
+    }
+
+    pub async fn delete(&mut self, path: &str) -> Result<(), CliError> {
+        self.send(Method::DELETE, path, 0, empty(), &mut |_| ()).await?.succeeded(path).map(drop)
+    }
+
+    /// A request and a response that are XML documents, or empty.
+    pub async fn call(
+        &mut self,
+        method: Method,
+        path: &str,
+        document: &str,
+    ) -> Result<(Answer, String), CliError> {
+        let mut head = Request::builder().method(method).uri(path);
+        if !document.is_empty() {
+            head = head.header("content-md5", BASE64_STANDARD.encode(md5_simd::digest(document.as_bytes())));
+        }
+        let (content, mut response) = (Bytes::copy_from_slice(document.as_bytes()), Vec::new());
+        let mut keep = |piece: &[u8]| {
+            response.extend_from_slice(&piece[..piece.len().min(MAX_DOCUMENT_BYTES - response.len())]);
+        };
+        let answer = self.exchange(head, content.len() as u64, [content].into_iter(), &mut keep).await?;
+        Ok((answer, String::from_utf8_lossy(&response).into_owned()))
     }
 
     pub async fn put(
@@ -212,26 +283,49 @@ impl Connection {
         content: impl Iterator<Item = Bytes> + Send + 'static,
         sink: Sink<'_>,
     ) -> Result<Answer, CliError> {
-        if self.is_closing {
-            let server = Arc::clone(&self.server);
-            *self = Box::pin(server.connect()).await?;
+        self.exchange(Request::builder().method(method).uri(path), length, content, sink).await
+    }
+
+    async fn exchange(
+        &mut self,
+        head: http::request::Builder,
+        length: u64,
+        content: impl Iterator<Item = Bytes> + Send + 'static,
+        sink: Sink<'_>,
+    ) -> Result<Answer, CliError> {
+        let (server, pace) = (Arc::clone(&self.server), self.pace);
+        if self.is_closing || self.sender.is_closed() {
+            self.sender = Box::pin(server.connect()).await?.sender;
         }
-        let address = self.server.address.clone();
+        self.is_closing = true;
+        let transfer = self.transfer(head, length, content, sink);
+        if pace == Pace::Full { server.within_timeout(transfer).await } else { transfer.await }
+    }
+
+    async fn transfer(
+        &mut self,
+        head: http::request::Builder,
+        length: u64,
+        content: impl Iterator<Item = Bytes> + Send + 'static,
+        sink: Sink<'_>,
+    ) -> Result<Answer, CliError> {
+        let address = self.server.authority.clone();
         let failed = |error: &dyn Display| CliError::failed(format!("{address} did not answer: {error}"));
-        let pieces = futures::stream::iter(content.map(|piece| Ok(Frame::data(piece))));
-        let request = Request::builder().method(method).uri(path).header(HOST, &address).body(());
+        let pieces = self.pace.body(content).map(|piece| Ok(Frame::data(piece)));
+        let request = head.header(HOST, &address).body(());
         let (mut head, ()) = request.map_err(|error| failed(&error))?.into_parts();
         let signed = self.server.signer.sign(&mut head, UNSIGNED, SystemClock::new().unix_millis());
         signed.ok_or_else(|| CliError::usage("the region or the access key has an invalid character"))?;
         head.headers.insert(CONTENT_LENGTH, length.into());
         let request = Request::from_parts(head, StreamBody::new(pieces).boxed_unsync());
         let answer = self.sender.send(request).await.map_err(|error| failed(&error))?;
-        self.is_closing = answer
+        let is_closing = answer
             .headers()
             .get(CONNECTION)
             .is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"close"));
         let content_length =
             answer.headers().get(CONTENT_LENGTH).and_then(|text| text.to_str().ok()?.parse().ok());
+        let (product, start) = (answer.headers().get(SERVER).cloned(), tokio::time::Instant::now());
         let (status, mut body) = (answer.status(), answer.into_body());
         let (mut length, mut text) = (0, Vec::new());
         while let Some(frame) = body.frame().await {
@@ -240,11 +334,13 @@ impl Connection {
             length += data.len() as u64;
             if status.is_success() {
                 sink(data);
+                self.pace.wait(start, length).await;
             } else {
                 text.extend_from_slice(&data[..data.len().min(MOST_TEXT - text.len())]);
             }
         }
-        Ok(Answer { status, length, content_length, text })
+        self.is_closing = is_closing;
+        Ok(Answer { status, product, length, content_length, text })
     }
 }
 
@@ -255,8 +351,10 @@ fn parse_page(xml: &str) -> (usize, Option<String>) {
     (xml.matches("<Key>").count(), token)
 }
 
-struct Answer {
-    status: StatusCode,
+pub(super) struct Answer {
+    pub status: StatusCode,
+    /// The header `Server`.
+    pub product: Option<http::HeaderValue>,
     length: u64,
     content_length: Option<u64>,
     /// The beginning of an error.
@@ -264,12 +362,21 @@ struct Answer {
 }
 
 impl Answer {
-    fn succeeded(&self, path: &str) -> Result<u64, CliError> {
+    /// The length of its body. `SlowDown` becomes the error `overloaded`.
+    pub fn succeeded(&self, path: &str) -> Result<u64, CliError> {
         if self.status.is_success() {
             return Ok(self.length);
         }
         let text = String::from_utf8_lossy(&self.text);
-        Err(CliError::failed(format!("{path}: the server answers {}: {text}", self.status)))
+        let message = format!("{path}: the server answers {}: {text}", self.status);
+        // The response to a HEAD has no body, and so no code. MinIO's codes are SlowDownRead and SlowDownWrite.
+        let is_slow_down = self.status == StatusCode::TOO_MANY_REQUESTS
+            || (self.status == StatusCode::SERVICE_UNAVAILABLE
+                && (text.is_empty() || text.contains("<Code>SlowDown")));
+        Err(match is_slow_down {
+            true => DfsError::new(ErrorCode::Overloaded, message).into(),
+            false => CliError::failed(message),
+        })
     }
 }
 

@@ -1,0 +1,204 @@
+//! The bucket of one run of `dfsctl bench cluster`. It has a random name, so it is never one that a user has.
+//!
+//! Deleting the bucket is what empties its trash, which S3 cannot reach otherwise. Only keys below the run's own random
+//! prefix are deleted: an object that another client has put there keeps the bucket alive.
+
+use std::fmt::Write as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use dfs_types::{ErrorCode, percent};
+use http::{Method, StatusCode};
+
+use super::s3_client::{Connection, DEFAULT_REGION, Server};
+use super::turn::random_name;
+use crate::CliError;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+/// The removal is given up if its attempts have failed for so long. A put that was cut off may still commit in that time.
+const PATIENCE: Duration = Duration::from_secs(15);
+/// The same for `SlowDown`, with which a gateway of release 1.0.0-rc.2 answers until it has purged the trash.
+const SLOW_DOWN_PATIENCE: Duration = Duration::from_secs(600);
+
+pub(super) struct ScratchBucket {
+    server: Arc<Server>,
+    pub name: String,
+}
+
+pub(super) enum CreateError {
+    /// There is no such bucket, or it is not this run's.
+    NotCreated(CliError),
+    Unknown(CliError),
+}
+
+#[derive(Debug, PartialEq)]
+struct ListedObject<'a> {
+    /// As the XML has it, escaped.
+    key: &'a str,
+    version: Option<&'a str>,
+}
+
+impl ScratchBucket {
+    pub fn new(server: Arc<Server>) -> Self {
+        Self { server, name: format!("dfs-bench-{}", random_name()) }
+    }
+
+    /// Returns the header `Server` of the response.
+    pub async fn create(&self) -> Result<Option<String>, CreateError> {
+        let mut connection = self.server.connect().await.map_err(CreateError::NotCreated)?;
+        let configuration = match self.server.region() {
+            DEFAULT_REGION => String::new(),
+            region => format!(
+                "<CreateBucketConfiguration><LocationConstraint>{region}</LocationConstraint>\
+                 </CreateBucketConfiguration>"
+            ),
+        };
+        let path = format!("/{}", self.name);
+        let (answer, _) =
+            connection.call(Method::PUT, &path, &configuration).await.map_err(CreateError::Unknown)?;
+        match answer.succeeded(&path) {
+            Ok(_) => Ok(answer.product.and_then(|product| product.to_str().ok().map(str::to_owned))),
+            Err(error) if answer.status.is_server_error() => Err(CreateError::Unknown(error)),
+            Err(error) => Err(CreateError::NotCreated(
+                error.with_hint("the benchmark needs S3 credentials that may create and delete a bucket"),
+            )),
+        }
+    }
+
+    /// Deletes all versions below `prefix`, and then the bucket. `progress` is told of each page that is deleted.
+    pub async fn remove(&self, prefix: &str, mut progress: impl FnMut(usize)) -> Result<(), CliError> {
+        let mut first_failure = None;
+        loop {
+            let error = match self.try_to_remove(prefix, &mut progress).await {
+                Ok(None) => return Ok(()),
+                Ok(Some(key)) => {
+                    return Err(CliError::failed(format!(
+                        "it has the object {key}, which this run did not put"
+                    )));
+                }
+                Err(error) => error,
+            };
+            let is_slow_down = error.code == ErrorCode::Overloaded.as_str();
+            let patience = if is_slow_down { SLOW_DOWN_PATIENCE } else { PATIENCE };
+            if first_failure.get_or_insert_with(Instant::now).elapsed() > patience {
+                return Err(error);
+            }
+            tokio::time::sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Returns the key of a foreign object, if one is in the way.
+    async fn try_to_remove(
+        &self,
+        prefix: &str,
+        progress: &mut impl FnMut(usize),
+    ) -> Result<Option<String>, CliError> {
+        let mut connection = self.server.connect().await?;
+        let (mut after, mut foreign) = (String::new(), None);
+        loop {
+            let Some(page) = self.list(&mut connection, &after).await? else { return Ok(None) };
+            let objects = listed_objects(&page);
+            let last = objects.last().map(|object| unescape(object.key));
+            let (own, others): (Vec<_>, Vec<_>) =
+                objects.into_iter().partition(|object| object.key.starts_with(prefix));
+            foreign = foreign.or(others.first().map(|object| unescape(object.key)));
+            if !own.is_empty() {
+                self.delete(&mut connection, &own).await?;
+                progress(own.len());
+            }
+            // Further versions of the last key are skipped. They keep the bucket alive, and the next attempt finds them.
+            match last {
+                Some(last) if last > after && element(&page, "IsTruncated") == Some("true") => after = last,
+                _ => break,
+            }
+        }
+        if foreign.is_none() {
+            let path = format!("/{}", self.name);
+            let (answer, _) = connection.call(Method::DELETE, &path, "").await?;
+            if answer.status != StatusCode::NOT_FOUND {
+                answer.succeeded(&path)?;
+            }
+        }
+        Ok(foreign)
+    }
+
+    /// A page of versions, or of objects if the server lists no versions. None: the bucket does not exist.
+    async fn list(&self, connection: &mut Connection, after: &str) -> Result<Option<String>, CliError> {
+        let marker = |name: &str| match after {
+            "" => String::new(),
+            after => format!("&{name}={}", percent::encode(after, true)),
+        };
+        let mut path = format!("/{}?versions={}", self.name, marker("key-marker"));
+        let (mut answer, mut page) = connection.call(Method::GET, &path, "").await?;
+        if answer.status.is_client_error() || answer.status == StatusCode::NOT_IMPLEMENTED {
+            path = format!("/{}?list-type=2{}", self.name, marker("start-after"));
+            (answer, page) = connection.call(Method::GET, &path, "").await?;
+        }
+        if answer.status == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        answer.succeeded(&path).map(|_| Some(page))
+    }
+
+    async fn delete(
+        &self,
+        connection: &mut Connection,
+        objects: &[ListedObject<'_>],
+    ) -> Result<(), CliError> {
+        let mut document = String::from("<Delete><Quiet>true</Quiet>");
+        for ListedObject { key, version } in objects {
+            let version = version.map(|id| format!("<VersionId>{id}</VersionId>")).unwrap_or_default();
+            write!(document, "<Object><Key>{key}</Key>{version}</Object>")
+                .expect("invariant: a string takes text");
+        }
+        let path = format!("/{}?delete=", self.name);
+        let (answer, result) = connection.call(Method::POST, &path, &(document + "</Delete>")).await?;
+        answer.succeeded(&path)?;
+        element(&result, "Error").map_or(Ok(()), |error| {
+            let [key, code] = ["Key", "Code"].map(|name| element(error, name).unwrap_or_default());
+            Err(CliError::failed(format!("deleting {key}: the server answers {code}")))
+        })
+    }
+}
+
+/// The content of the first element with this name.
+fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split_once(&format!("</{name}>")).map(|(content, _)| content)
+}
+
+/// Objects, versions and delete markers, in the order of their keys.
+fn listed_objects(page: &str) -> Vec<ListedObject<'_>> {
+    let entries = ["<Contents>", "<Version>", "<DeleteMarker>"].into_iter().flat_map(|tag| {
+        let end = tag.replace('<', "</");
+        page.split(tag).skip(1).filter_map(move |rest| Some(rest.split_once(&end)?.0))
+    });
+    let mut objects: Vec<_> = entries
+        .filter_map(|entry| {
+            Some(ListedObject { key: element(entry, "Key")?, version: element(entry, "VersionId") })
+        })
+        .collect();
+    objects.sort_by_key(|object| object.key);
+    objects
+}
+
+fn unescape(text: &str) -> String {
+    let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&apos;", "'"), ("&amp;", "&")];
+    entities.iter().fold(text.to_owned(), |text, (entity, character)| text.replace(entity, character))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// MinIO has the version's id behind other elements, and servers differ in the order of markers and versions.
+    #[test]
+    fn a_page_has_versions_and_delete_markers_in_any_order() {
+        let page = "<KeyMarker>z</KeyMarker><Version><VersionId>2</VersionId><Key>b</Key></Version>\
+                    <DeleteMarker><Key>a</Key><Size>0</Size><VersionId>1</VersionId></DeleteMarker>\
+                    <Contents><Key>c&amp;</Key></Contents>";
+        let expected = [("a", Some("1")), ("b", Some("2")), ("c&amp;", None)];
+        assert_eq!(listed_objects(page), expected.map(|(key, version)| ListedObject { key, version }));
+        assert_eq!(unescape("c&amp;lt;"), "c&lt;");
+    }
+}
