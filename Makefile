@@ -31,7 +31,9 @@ build: doctor ## the release build of metadata-server, chunk-server, gateway and
 	@scripts/build.sh $(if $(filter 1,$(QUICK)),--quick)
 
 # What is shipped, and compared with the peers, is guided by a profile.
-dist images bench-peers: export PGO ?= 1
+dist images: export PGO ?= 1
+# Its tables name the build, and make does not know how the programs of DFS_BIN_DIR were made.
+bench-peers: export PGO ?= $(if $(DFS_BIN_DIR),,1)
 
 dist: $(if $(DFS_BIN_DIR),,build) ## a tarball, a .deb, the Helm chart, an SBOM and their checksums into ./dist/ (IPFS=1: with the bridge; PGO=0: built sooner, and slower)
 	@scripts/dist.sh
@@ -98,7 +100,7 @@ site: ## only the manual as a searchable site in ./target/site/; compiles nothin
 bench: build ## figures of this machine, also with 12 chunk servers and 10^7 files (SCALE=0: without these)
 	@scripts/bench.sh
 
-bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=, BEFORE=, PEERS=none)
+bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; writes the tables of performance.md (MODES=, ROWS=, BEFORE=, PEERS=)
 	@scripts/bench-peers.sh
 
 .PHONY: bench-mount

@@ -3,6 +3,7 @@
 import fnmatch
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -16,7 +17,23 @@ import document
 import growth
 import one_disk
 import tables
-from results import BEFORE, MINIO, MINIO_MD5, MODES, ONE_DISK, OURS, ROWS, SEAWEEDFS, Results, describe_machine
+from results import (
+    ALL_ROWS,
+    BEFORE,
+    BUSY_ROWS,
+    MINIO,
+    MINIO_MD5,
+    MODES,
+    ONE_DISK,
+    OPTIONAL_ROW,
+    OURS,
+    ROWS,
+    SEAWEEDFS,
+    Results,
+    describe_build,
+    describe_machine,
+    is_large,
+)
 from servers import (
     ADDRESS,
     BenchError,
@@ -31,9 +48,11 @@ from servers import (
     settings,
 )
 
-# Rounds by the size in a row's name. Each round gets new, empty servers, which bounds the disk space: no system gives
-# the space of deleted objects back at once. All other rows are in the first round.
-LATER_ROUNDS = ("16m", "256m")
+# The rows of each round, by pattern; the first match counts. Each round gets new, empty servers, which bounds the disk
+# space: no system gives the space of deleted objects back at once.
+ROUNDS = ("*-16m-*", "*-256m-*", OPTIONAL_ROW, "put-8m-*-slow*", "put-8m-*", "get-8m-*", "get-64m-*", "*")
+ROW_GROUPS = {"usual": list(ROWS), "busy": [row for row in BUSY_ROWS if row != OPTIONAL_ROW]}
+PEER_CHOICES = {"all": (MINIO, MINIO_MD5, SEAWEEDFS), "minio": (MINIO,), "none": ()}
 CLUSTERED_PEERS: dict[str, type[System]] = {MINIO: MinIO, MINIO_MD5: MinIOWithMD5, SEAWEEDFS: SeaweedFS}
 
 
@@ -44,7 +63,7 @@ class Options:
     work: Path
     results: Path
     before: Path | None
-    with_peers: bool
+    peer_names: tuple[str, ...]
     modes: list[str]
     rows: list[str]
     turns: str
@@ -55,32 +74,30 @@ class Options:
         def given(name: str, default: str) -> str:
             return os.environ.get(name) or default
 
-        def select(name: str, known: list[str]) -> list[str]:
-            patterns = given(name, "*").lower().replace(",", " ").split()
-            for pattern in patterns:
-                if not fnmatch.filter(known, pattern):
-                    raise BenchError(f"{name}: {pattern} matches none of {', '.join(known)}")
-            return [word for word in known if any(fnmatch.fnmatch(word, pattern) for pattern in patterns)]
+        def select(name: str, known: list[str], groups: dict[str, list[str]]) -> list[str]:
+            chosen = []
+            for pattern in given(name, "*").lower().replace(",", " ").split():
+                matches = groups.get(pattern) or fnmatch.filter(known, pattern)
+                if not matches:
+                    raise BenchError(f"{name}: {pattern} matches none of {', '.join([*known, *groups])}")
+                chosen += [word for word in matches if word != OPTIONAL_ROW or word == pattern]
+            return [word for word in known if word in chosen]
 
         programs, peers, work, results = (Path(argument).resolve() for argument in sys.argv[1:])
         before = Path(os.environ["BEFORE"]).resolve() if given("BEFORE", "") else None
-        modes, rows = select("MODES", list(MODES)), select("ROWS", list(ROWS))
+        modes, rows = select("MODES", list(MODES), {}), select("ROWS", list(ALL_ROWS), ROW_GROUPS)
         for folder in filter(None, (programs, before)):
             if not (folder / "dfsctl").exists():
                 raise BenchError(f"{folder} has no dfsctl: make build puts the programs into ./bin")
-        if given("PEERS", "all") not in ("all", "none"):
-            raise BenchError("PEERS: write all or none")
-        with_peers = given("PEERS", "all") == "all"
+        peer_names = PEER_CHOICES.get(given("PEERS", "all"))
+        if peer_names is None:
+            raise BenchError("PEERS: write all, minio or none")
         turns, turn_seconds = given("TURNS", "3"), given("TURN_SECONDS", "1")
-        return Options(programs, peers, work, results, before, with_peers, modes, rows, turns, turn_seconds)
+        return Options(programs, peers, work, results, before, peer_names, modes, rows, turns, turn_seconds)
 
 
-def size_of(row: str) -> str:
-    return row.split("-")[1]
-
-
-def is_large(row: str) -> bool:
-    return size_of(row).endswith("m")
+def round_of(row: str) -> str:
+    return next(pattern for pattern in ROUNDS if fnmatch.fnmatch(row, pattern))
 
 
 def bench(options: Options, targets: list[Target], rows: list[str]) -> Any:
@@ -88,13 +105,14 @@ def bench(options: Options, targets: list[Target], rows: list[str]) -> Any:
     large = is_large(rows[0])
     command = [str(options.programs / "dfsctl"), "bench", "s3", "--output", "json", "--row", ",".join(rows)]
     command += ["--turns", options.turns, "--turn-seconds", options.turn_seconds]
-    if large and options.with_peers:
+    if large and options.peer_names and rows[0] in ROWS:
         command += ["--floor", str(options.work)]
     for target in targets:
         if large or not target.large_only:
             command += ["--env", str(target.env_file), "--pids", ",".join(map(str, target.pids))]
     done = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=False)
-    if done.returncode != 0:
+    # If single requests have failed, it still prints its figures, which count them.
+    if not done.stdout:
         raise BenchError(f"dfsctl bench s3 failed in the rows {', '.join(rows)}")
     return json.loads(done.stdout)
 
@@ -105,9 +123,8 @@ def run_round(options: Options, rows: list[str], results: Results) -> None:
     certificate = None if results.mode == "plain" else Certificate.issue(folder)
     ours = one_disk.Serve if results.mode == ONE_DISK else Distribute
     systems: list[System] = [ours(OURS, options.programs, folder, certificate, current=True)]
-    if options.with_peers:
-        peers = one_disk.PEERS if results.mode == ONE_DISK else CLUSTERED_PEERS
-        systems += [kind(name, options.peers, folder, certificate) for name, kind in peers.items()]
+    peers = one_disk.PEERS if results.mode == ONE_DISK else CLUSTERED_PEERS
+    systems += [peers[name](name, options.peers, folder, certificate) for name in options.peer_names]
     if options.before and results.mode == ONE_DISK and not one_disk.can_serve(options.before):
         print(f"BEFORE is left out: {options.before}/dfsctl has no command serve", file=sys.stderr)
     elif options.before:
@@ -131,11 +148,15 @@ def run_round(options: Options, rows: list[str], results: Results) -> None:
     shutil.rmtree(folder)
 
 
-def run_mode(options: Options, mode: str) -> None:
+def run_mode(options: Options, mode: str) -> int:
+    """Returns how many requests have failed."""
     start = time.monotonic()
     results = Results(mode, options.turns, options.turn_seconds)
-    rounds = [[row for row in options.rows if size_of(row) not in LATER_ROUNDS]]
-    rounds += [[row for row in options.rows if size_of(row) == size] for size in LATER_ROUNDS]
+    results.build = describe_build(output([options.programs / "dfsctl", "--version"]))
+    for name, default in {"PGO": "1", "PEERS": "all", "ROWS": "*"}.items():
+        if (value := os.environ.get(name) or default) != default:
+            results.variables += f" {name}={shlex.quote(value)}"
+    rounds = [[row for row in options.rows if round_of(row) == pattern] for pattern in reversed(ROUNDS)]
     options.results.mkdir(parents=True, exist_ok=True)
     saved = options.results / f"{mode}.json"
     for rows in filter(None, rounds):
@@ -144,10 +165,11 @@ def run_mode(options: Options, mode: str) -> None:
         results.save(saved)
     print(f"\n{tables.report(results)}\n", flush=True)
     print(f"That took {time.monotonic() - start:.0f} s. All figures are in {saved}", file=sys.stderr)
-    if options.rows != list(ROWS) or settings() or not options.with_peers:
-        print("The document stays as it is: it shows only runs of all rows and peers with defaults.", file=sys.stderr)
+    if settings():
+        print("The document stays as it is: it shows only runs with the default settings.", file=sys.stderr)
     else:
         document.update(results)
+    return results.errors()
 
 
 def run_growth(options: Options, mode: str, counts: list[int]) -> None:
@@ -159,6 +181,8 @@ def run_growth(options: Options, mode: str, counts: list[int]) -> None:
         targets = [growth.start(system, count) for system, count in populations.items()]
         print(f"\n== Putting {2 * sum(counts):,} objects, and then measuring in turns", file=sys.stderr)
         figures = bench(options, targets, list(growth.ROWS))
+        if any(measured["errors"] for measured in figures["rows"]):
+            raise BenchError("some requests failed")
         versions = ", ".join(sorted({f"{system.name.split()[0]} {system.version()}" for system in populations}))
     except BenchError:
         print("\n".join(system.log_tails() for system in populations), file=sys.stderr)
@@ -179,17 +203,20 @@ def main() -> None:
         raise BenchError("run scripts/bench-peers.sh, which makes the namespaces for this")
     options = Options.read()
     counts = growth.read_counts(os.environ.get("COUNTS", ""))
-    if counts and not options.with_peers:
-        raise BenchError("COUNTS compares with SeaweedFS: leave out PEERS=none")
+    if counts and SEAWEEDFS not in options.peer_names:
+        raise BenchError("COUNTS compares with SeaweedFS: leave out PEERS")
     if counts and options.modes == [ONE_DISK]:
         raise BenchError("COUNTS is measured in the modes plain and tls")
     output(["ip", "link", "set", "lo", "up"])
     output(["ip", "address", "add", f"{ADDRESS}/32", "dev", "lo"])
+    errors = 0
     for mode in options.modes:
         if not counts:
-            run_mode(options, mode)
+            errors += run_mode(options, mode)
         elif mode != ONE_DISK:
             run_growth(options, mode, counts)
+    if errors:
+        raise BenchError(f"{errors} requests failed: the tables say in which rows")
 
 
 if __name__ == "__main__":

@@ -5,7 +5,8 @@ import os
 import platform
 import re
 import statistics
-from dataclasses import asdict, dataclass, field
+from collections.abc import Container
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -37,6 +38,49 @@ ROWS = {
     "head-16": "head",
     "list-1500": "list of 1,500",
 }
+# They have tables of their own, so that the mean of ROWS stays comparable between releases.
+BUSY_ROWS = {
+    "put-8m-4": "put 8 MiB",
+    "put-8m-64": "put 8 MiB",
+    "put-8m-256": "put 8 MiB",
+    "put-8m-4-slow16": "put 8 MiB beside 16 slow",
+    "get-8m-4": "get 8 MiB",
+    "get-8m-64": "get 8 MiB",
+    "get-8m-256": "get 8 MiB",
+    "get-8m-4-slow16": "get 8 MiB beside 16 slow",
+    "get-64m-1": "get 64 MiB",
+    "get-64m-1-paused8": "get 64 MiB beside 8 paused",
+    "mix-64k-16": "mix of 64 KiB",
+}
+# Each turn stores 2 GiB in each bucket, so it runs only if it is named.
+OPTIONAL_ROW = "put-8m-256"
+ALL_ROWS = ROWS | BUSY_ROWS
+QUICK, WITH_PGO, WITHOUT_PGO = "quick build", "release build with PGO", "release build without PGO"
+
+
+def is_large(row: str) -> bool:
+    return row.split("-")[1].endswith("m")
+
+
+def describe_build(version: str) -> str:
+    """Takes what `--version` prints. Programs do not say whether PGO was used, so the variable PGO must."""
+    if QUICK in version:
+        return QUICK
+    return {"1": WITH_PGO, "0": WITHOUT_PGO}.get(os.environ.get("PGO", ""), "release build")
+
+
+def describe_memory_limit() -> str:
+    """The lowest limit of this process's control group and its parents, if that is below the machine's memory."""
+    limits = []
+    for line in Path("/proc/self/cgroup").read_text().splitlines():
+        _, controller, group = line.split(":", 2)
+        if name := {"": "memory.max", "memory": "memory.limit_in_bytes"}.get(controller):
+            for parent in (Path(group), *Path(group).parents):
+                file = Path(f"/sys/fs/cgroup/{controller}/{parent}/{name}")
+                if file.exists() and (text := file.read_text().strip()).isdecimal():
+                    limits.append(int(text))
+    memory = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    return f", limited to {min(limits) / 2**30:.3g} GiB" if min(limits, default=memory) < memory else ""
 
 
 def describe_machine() -> str:
@@ -51,7 +95,10 @@ class Results:
     mode: str
     turns: str
     turn_seconds: str
-    machine: str = field(default_factory=describe_machine)
+    machine: str = field(default_factory=lambda: describe_machine() + describe_memory_limit())
+    build: str = ""
+    # The variables that chose the rows, the peers and the build, if they were not the defaults of make.
+    variables: str = ""
     versions: dict[str, str] = field(default_factory=dict)
     # By row and server: MEASURED of docs/reference/dfsctl.md.
     measured: dict[str, dict[str, Any]] = field(default_factory=dict)
@@ -77,7 +124,13 @@ class Results:
         return Results(**json.loads(file.read_text()))
 
     def rows(self) -> list[str]:
-        return [row for row in ROWS if row in self.measured]
+        return [row for row in ALL_ROWS if row in self.measured]
+
+    def only(self, rows: Container[str]) -> "Results":
+        return replace(self, measured={row: figures for row, figures in self.measured.items() if row in rows})
+
+    def errors(self) -> int:
+        return sum(figures.get("errors", 0) for row in self.measured.values() for figures in row.values())
 
     def servers(self) -> list[str]:
         """Those that have a figure in any row."""
