@@ -6,14 +6,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use dfs_types::DfsError;
 
-/// Store calls that one chunk server runs at once; more wait.
+use crate::sizing::Sizing;
+
+/// Store calls that a small chunk server runs at once; more wait.
 const MAX_BLOCKING_CALLS: usize = 64;
+/// Calls hash, encode and wait for the disk, so a large server runs several for each core.
+const BLOCKING_CALLS_PER_CORE: usize = 3;
 const MAX_WAITING_BLOCKING_CALLS: usize = 4_096;
 
 /// A cheap handle; clones share the bounds.
 #[derive(Clone)]
 pub struct BlockingPool {
     pool: server_kit::BlockingPool,
+    max_running: usize,
     under_way: Arc<AtomicUsize>,
 }
 
@@ -28,8 +33,17 @@ impl Drop for UnderWay {
 
 impl BlockingPool {
     pub fn new() -> Self {
-        let pool = server_kit::BlockingPool::new(MAX_BLOCKING_CALLS, MAX_WAITING_BLOCKING_CALLS);
-        Self { pool, under_way: Arc::default() }
+        Self::sized(Sizing::default())
+    }
+
+    pub fn sized(sizing: Sizing) -> Self {
+        let max_running = MAX_BLOCKING_CALLS.max(BLOCKING_CALLS_PER_CORE * usize::from(sizing.busy_cores()));
+        let max_waiting = sizing.scaled(MAX_WAITING_BLOCKING_CALLS as u64) as usize;
+        Self {
+            pool: server_kit::BlockingPool::new(max_running, max_waiting),
+            max_running,
+            under_way: Arc::default(),
+        }
     }
 
     /// Waits for a free place and runs `work` on a thread that may block. If the caller is dropped meanwhile, work that
@@ -49,7 +63,7 @@ impl BlockingPool {
 
     /// Whether callers use so much of the pool that background work should wait.
     pub fn is_busy(&self) -> bool {
-        self.under_way.load(Ordering::Relaxed) > MAX_BLOCKING_CALLS / 2
+        self.under_way.load(Ordering::Relaxed) > self.max_running / 2
     }
 }
 

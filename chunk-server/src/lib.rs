@@ -17,6 +17,7 @@ mod probes;
 pub mod program;
 pub mod server;
 pub mod settings;
+pub mod sizing;
 pub mod store;
 pub mod telemetry;
 pub mod upkeep;

@@ -2,9 +2,9 @@
 //! answers.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use dfs_proto::put::AskingNodes;
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::transfers::TransferLog;
 use dfs_proto::v1::NodeAddress;
@@ -16,23 +16,20 @@ use futures::FutureExt as _;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
-use transport::{ChannelPool, Dialer, Expect, MultiplexedChannel, Role, Silence};
+use transport::{CallLoad, ChannelPool, Dialer, Expect, MultiplexedChannel, PoolLimits, Role, Silence};
 
 /// A message of data with room for its envelope.
 const MAX_DATA_MESSAGE: usize = DATA_MESSAGE_BYTES + 64 * 1024;
 
-/// Connections to each chunk server. One carries MAX_STREAMS_PER_CONNECTION streams. A stream that stalls takes a part of
-/// its connection's window, so there are a few connections side by side.
-const CONNECTIONS_PER_NODE: usize = 4;
 /// Few, so that a heartbeat stays small enough for a path on which large packets vanish.
 const OBSERVED_PER_HEARTBEAT: usize = 8;
 
 #[derive(Clone)]
 pub struct Peers {
-    to_nodes: Arc<[ChannelPool; CONNECTIONS_PER_NODE]>,
+    to_nodes: ChannelPool,
     to_metadata: ChannelPool,
     silence: Silence,
-    turn: Arc<AtomicUsize>,
+    asking_nodes: Arc<AskingNodes>,
     transfers: TransferLog,
 }
 
@@ -64,12 +61,12 @@ impl PeerNode {
 }
 
 impl Peers {
-    pub fn new(dialer: Dialer) -> Self {
+    pub fn new(dialer: Dialer, limits: PoolLimits) -> Self {
         Self {
-            to_nodes: Arc::new(std::array::from_fn(|_| ChannelPool::new(dialer.clone()))),
+            to_nodes: ChannelPool::with_limits(dialer.clone(), limits),
             silence: Silence::new(dialer.clone()),
             to_metadata: ChannelPool::new(dialer),
-            turn: Arc::default(),
+            asking_nodes: Arc::default(),
             transfers: TransferLog::new(OBSERVED_PER_HEARTBEAT),
         }
     }
@@ -84,24 +81,29 @@ impl Peers {
         Ok(self.to_metadata.dialer().channel(&node.address, expect_node(node))?)
     }
 
-    pub fn channel(&self, node: &PeerNode) -> Result<Channel, DfsError> {
-        Ok(self.multiplexed(node)?.channel())
+    /// For one call. `is_small` is that of [`MultiplexedChannel::for_call`].
+    pub fn channel(
+        &self,
+        node: &PeerNode,
+        is_small: bool,
+    ) -> Result<(MultiplexedChannel, CallLoad), DfsError> {
+        let (channel, load) = self.to_nodes.least_busy(&node.address, &expect_node(node), is_small)?;
+        Ok((channel.for_call(is_small), load))
     }
 
-    pub fn multiplexed(&self, node: &PeerNode) -> Result<MultiplexedChannel, DfsError> {
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % CONNECTIONS_PER_NODE;
-        Ok(self.to_nodes[turn].multiplexed(&node.address, &expect_node(node))?)
+    pub fn chunk_data(&self, node: &PeerNode) -> Result<(ChunkDataClient<Channel>, CallLoad), DfsError> {
+        let (channel, load) = self.channel(node, false)?;
+        Ok((ChunkDataClient::new(channel.channel()).max_decoding_message_size(MAX_DATA_MESSAGE), load))
     }
 
-    pub fn chunk_data(&self, node: &PeerNode) -> Result<ChunkDataClient<Channel>, DfsError> {
-        Ok(ChunkDataClient::new(self.channel(node)?).max_decoding_message_size(MAX_DATA_MESSAGE))
+    pub fn asking_nodes(&self) -> Arc<AskingNodes> {
+        Arc::clone(&self.asking_nodes)
     }
 
     /// Drops the shared connections to a node that took a call and never answered, so that the next call makes a new one.
     pub fn discard(&self, node: &PeerNode) {
-        for channels in self.to_nodes.iter() {
-            channels.discard(&node.address, &expect_node(node));
-        }
+        self.to_nodes.discard(&node.address, &expect_node(node));
+        self.asking_nodes.forget(node.id.as_str());
     }
 
     /// Returns when a node for which we have waited since `start` says nothing any more.

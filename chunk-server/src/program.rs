@@ -10,21 +10,25 @@ use server_kit::{PinnedDir, ProgramSignals, systemd};
 use crate::node::identity::Identity;
 use crate::server::{ChunkServer, OpenStore, Opened};
 use crate::settings::Settings;
+use crate::sizing::Sizing;
 use crate::store::flat::{FlatSettings, FlatStore};
 use crate::store::segment::{SegmentStore, Settings as StoreSettings};
 use crate::store::{StoreError, StoreKind};
 
 /// The buffer pool, for chunks that are encoded and their parity. These count in the memory for erasure coding.
-const POOLED_BYTES: usize = 48 << 20;
-/// HTTP/2 takes a new buffer for each message of a put. So many pools of the allocator each keep so much of what is freed.
-const KEPT_POOLS: u8 = 4;
+const POOLED_BYTES: u64 = 48 << 20;
+/// What each malloc arena keeps of the memory that is freed.
 const KEPT_MIB: u8 = 16;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
-    chunk_format::buffers::keep_buffers(POOLED_BYTES);
-    admission::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
+}
+
+pub(crate) fn size_process(sizing: Sizing) {
+    chunk_format::buffers::keep_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
+    admission::keep_freed_memory(KEPT_MIB, Some(sizing.busy_cores()));
+    transport::buffers::allow_large_buffers_for(sizing.busy_cores().into());
 }
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {

@@ -37,6 +37,7 @@ use crate::node::scrub_state::ScrubStatus;
 use crate::node::workers::NodeWorkers;
 use crate::peers::Peers;
 use crate::probes::EchoService;
+use crate::sizing::Sizing;
 use crate::store::segment::OpenReport;
 use crate::store::{ChunkStore, StoreError, StoreKind};
 use crate::telemetry;
@@ -87,6 +88,7 @@ pub struct Setup {
     pub metadata: Vec<String>,
     pub metrics_listen: Option<String>,
     pub strangers_per_address: usize,
+    pub sizing: Sizing,
     pub pace: Pace,
 }
 
@@ -143,9 +145,9 @@ impl ChunkServer {
             env!("CARGO_PKG_VERSION"),
             &[STORE, REGISTRATION],
         );
-        let peers = Peers::new(Dialer::new(tls.clone()));
-        let pool = BlockingPool::new();
-        let data = DataPlane::new(node.clone(), pool.clone(), peers.clone());
+        let peers = Peers::new(Dialer::new(tls.clone()), setup.sizing.connections());
+        let pool = BlockingPool::sized(setup.sizing);
+        let data = DataPlane::new(node.clone(), pool.clone(), peers.clone(), setup.sizing);
         let workers = NodeWorkers::default();
 
         let metrics = match &setup.metrics_listen {
@@ -218,7 +220,7 @@ impl ChunkServer {
         };
         let stop_workers = membership.workers.stop_on_drop();
         let workers = start_workers(membership, setup.pace);
-        tracing::info!(%address, %incarnation, "serving");
+        tracing::info!(%address, %incarnation, transfer_memory_bytes = setup.sizing.0.memory_bytes, "serving");
         Ok(Self {
             address,
             node,

@@ -12,12 +12,16 @@ use serde::{Deserialize, Serialize};
 use server_kit::certificates::CertificateFiles;
 use server_kit::config::required;
 use server_kit::metrics::Metric;
-use server_kit::{ConfigError, LogFormat, LogSettings, ServerSettings, preflight};
+use server_kit::sizing::{
+    ASSUMED_CHUNK_SERVERS, MAX_TRANSFER_MEMORY_BYTES, MIN_TRANSFER_MEMORY_BYTES, transfer_memory_bytes,
+};
+use server_kit::{ConfigError, LogFormat, LogSettings, Resources, ServerSettings, preflight};
 use transport::{Role, Tls};
 
 use crate::node::domain::default_domain;
 use crate::node::identity::DataDir;
 use crate::server::Setup;
+use crate::sizing::Sizing;
 use crate::store::StoreKind;
 use crate::upkeep::{Pace, SCRUB_PERIOD_DAYS};
 
@@ -86,6 +90,10 @@ pub struct Settings {
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
     pub direct_writes: Option<bool>,
+    /// Bytes of memory for puts and gets under way, 1 GiB to 64 GiB; the limits on them grow in proportion [default: 1/32 of
+    /// the machine's or the cgroup's memory, and at least 1 GiB]
+    #[arg(long)]
+    pub transfer_memory_bytes: Option<u64>,
     /// IP:PORT for /metrics in plain HTTP, without a credential [default: none]
     #[arg(long)]
     pub metrics_listen: Option<String>,
@@ -139,6 +147,7 @@ impl Default for Settings {
             capacity: Some(0),
             segment_bytes: Some(GIB),
             direct_writes: Some(false),
+            transfer_memory_bytes: None,
             metrics_listen: None,
             strangers_per_address: Some(STRANGERS_PER_ADDRESS),
             log_level: Some("info".to_owned()),
@@ -224,6 +233,7 @@ impl Settings {
             metadata: self.metadata.clone(),
             metrics_listen: self.metrics_listen.clone(),
             strangers_per_address,
+            sizing: self.sizing()?,
             pace: self.pace()?,
         })
     }
@@ -235,6 +245,20 @@ impl Settings {
     pub fn load_tls(&self) -> Result<Tls, DfsError> {
         let pem = self.certificates()?.read()?;
         Ok(Tls::server(&pem.ca, &pem.cert, &pem.key)?)
+    }
+
+    fn sizing(&self) -> Result<Sizing, DfsError> {
+        let machine = Resources::detect();
+        let bytes = self
+            .transfer_memory_bytes
+            .unwrap_or_else(|| transfer_memory_bytes(machine, ASSUMED_CHUNK_SERVERS));
+        if !(MIN_TRANSFER_MEMORY_BYTES..=MAX_TRANSFER_MEMORY_BYTES).contains(&bytes) {
+            return Err(wrong(format!(
+                "transfer_memory_bytes: {bytes} is not from {MIN_TRANSFER_MEMORY_BYTES} (1 GiB) to \
+                 {MAX_TRANSFER_MEMORY_BYTES} (64 GiB)"
+            )));
+        }
+        Ok(Sizing(Resources { memory_bytes: bytes, ..machine }))
     }
 
     fn pace(&self) -> Result<Pace, DfsError> {
@@ -263,6 +287,11 @@ impl ServerSettings for Settings {
             file: self.log_file.clone(),
             server: format!("chunk-server/{}", self.id.as_deref().unwrap_or("?")),
         }
+    }
+
+    fn size_process(&self) {
+        // The start reports a wrong setting.
+        crate::program::size_process(self.sizing().unwrap_or_default());
     }
 
     fn check(&self) -> Result<(), DfsError> {

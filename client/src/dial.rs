@@ -5,12 +5,15 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use admission::Resources;
+use dfs_proto::put::AskingNodes;
 use dfs_proto::transfers::{TimedTransfer, TransferLog};
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId};
-use transport::{ChannelPool, Dialer, Expect, MultiplexedChannel, Role, Silence, Tls};
+use transport::{CallLoad, ChannelPool, Dialer, Expect, MultiplexedChannel, PoolLimits, Role, Silence, Tls};
 
 use crate::Result;
+use crate::congestion::CongestionWindow;
 use crate::local::{Direction, LocalChoice, LocalLoad};
 
 /// For so long after a node failed or was late, it is asked only after the others.
@@ -22,6 +25,10 @@ pub(crate) struct Dials {
     pool: ChannelPool,
     silence: Silence,
     local_load: LocalLoad,
+    /// Only gateways have these. Other programs say themselves how many chunks they move at once.
+    pub put_window: Option<CongestionWindow>,
+    pub get_window: Option<CongestionWindow>,
+    pub asking_nodes: AskingNodes,
     /// Only gateways report it.
     pub transfers: TransferLog,
     /// By node id: when the node failed or was late last, and whether the leader knows it.
@@ -35,13 +42,18 @@ struct Failed {
 
 impl Dials {
     pub fn new(tls: Tls) -> Self {
+        let is_gateway = tls.identity().is_some_and(|identity| identity.role == Role::Gateway);
+        let Resources { cores, memory_bytes } = Resources::detect();
         let dialer = Dialer::new(tls);
         let silence = Silence::new(dialer.clone());
         let transfers = TransferLog::new(OBSERVED_PER_HEARTBEAT);
         Self {
-            pool: ChannelPool::new(dialer),
+            pool: ChannelPool::with_limits(dialer, PoolLimits::for_machine(cores, memory_bytes)),
             silence,
             local_load: LocalLoad::default(),
+            put_window: is_gateway.then(CongestionWindow::new),
+            get_window: is_gateway.then(CongestionWindow::new),
+            asking_nodes: AskingNodes::default(),
             transfers,
             failed: Mutex::default(),
         }
@@ -74,13 +86,24 @@ impl Dials {
         Ok(self.pool.multiplexed(address, &metadata_server())?)
     }
 
+    /// For a short call, of which there can be more at once than one connection carries.
+    pub fn least_busy_metadata(&self, address: &str) -> Result<(MultiplexedChannel, CallLoad)> {
+        Ok(self.pool.least_busy(address, &metadata_server(), true)?)
+    }
+
     /// Makes the next call to `address` open a new connection, because the old one did not answer.
     pub fn suspect_metadata(&self, address: &str) {
         self.pool.discard(address, &metadata_server());
     }
 
-    pub fn node_channel(&self, node: &v1::NodeAddress) -> Result<MultiplexedChannel> {
-        Ok(self.pool.multiplexed(&node.address, &chunk_server(node)?)?)
+    /// For one call. `is_small` is that of [`MultiplexedChannel::for_call`].
+    pub fn node_channel(
+        &self,
+        node: &v1::NodeAddress,
+        is_small: bool,
+    ) -> Result<(MultiplexedChannel, CallLoad)> {
+        let (channel, load) = self.pool.least_busy(&node.address, &chunk_server(node)?, is_small)?;
+        Ok((channel.for_call(is_small), load))
     }
 
     /// Returns when a node says nothing any more. `idle` says for how long nothing has moved between it and us.
@@ -97,6 +120,7 @@ impl Dials {
     pub fn node_failed(&self, node: &v1::NodeAddress, connection_suspect: bool) -> bool {
         if connection_suspect && let Ok(expect) = chunk_server(node) {
             self.pool.discard(&node.address, &expect);
+            self.asking_nodes.forget(&node.node_id);
         }
         let mut failed = self.failed.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();

@@ -41,6 +41,7 @@ mod client;
 pub mod config;
 mod configured_key;
 pub mod conflict;
+mod congestion;
 pub mod contexts;
 mod credential;
 mod dial;

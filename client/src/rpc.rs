@@ -401,8 +401,8 @@ impl Rpc {
         mut message: Request<Bytes>,
         time: Duration,
     ) -> Ended {
-        let channel = match dials.metadata(&address) {
-            Ok(channel) => channel,
+        let (channel, _load) = match dials.least_busy_metadata(&address) {
+            Ok(chosen) => chosen,
             Err(error) => {
                 return Ended { place, address, is_silent: true, outcome: Err(Verdict::NotRun(error)) };
             }

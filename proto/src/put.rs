@@ -4,6 +4,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use dfs_types::cache::LruCache;
+use dfs_types::limits::MAX_NODES;
 use futures::future::{Either, select};
 use futures::{Stream, StreamExt as _};
 use tonic::body::Body;
@@ -78,6 +80,55 @@ pub async fn put(
     too_late: impl Future<Output = ()>,
     send_bytes: impl Fn(),
 ) -> Result<PutResponse, Status> {
+    exchange(node, request, too_late, send_bytes, || {}).await
+}
+
+/// The nodes that have asked for the bytes of a put, and so are not of release 0.1. Such a node gets no bytes unasked, however
+/// late it answers: it is busy then, and would refuse them. They would also fill the window of its connection, and so stop the
+/// puts that it has admitted.
+pub struct AskingNodes(LruCache<String, ()>);
+
+impl Default for AskingNodes {
+    fn default() -> Self {
+        Self(LruCache::with_max_entries(MAX_NODES))
+    }
+}
+
+impl AskingNodes {
+    /// As [`put`], to the node with this id.
+    ///
+    /// # Errors
+    /// The status of the call.
+    pub async fn put(
+        &self,
+        id: &str,
+        node: impl PutChannel,
+        request: impl IntoStreamingRequest<Message = PutRequest>,
+        too_late: impl Future<Output = ()>,
+        send_bytes: impl Fn(),
+    ) -> Result<PutResponse, Status> {
+        let too_late = async {
+            too_late.await;
+            if self.0.get(id).is_some() {
+                std::future::pending::<()>().await;
+            }
+        };
+        exchange(node, request, too_late, send_bytes, || self.0.insert(id.to_owned(), ())).await
+    }
+
+    /// For a node that has stalled, because an older program may have replaced it.
+    pub fn forget(&self, id: &str) {
+        self.0.remove(&id.to_owned());
+    }
+}
+
+async fn exchange(
+    node: impl PutChannel,
+    request: impl IntoStreamingRequest<Message = PutRequest>,
+    too_late: impl Future<Output = ()>,
+    send_bytes: impl Fn(),
+    on_asked: impl Fn(),
+) -> Result<PutResponse, Status> {
     let call = node.open(request.into_streaming_request());
     let answer = match select(pin!(call), pin!(too_late)).await {
         Either::Left((answer, _)) => answer,
@@ -92,7 +143,10 @@ pub async fn put(
     while let Some(answer) = answers.message().await? {
         // The result has at least one receipt.
         match answer.receipts.is_empty() {
-            true => send_bytes(),
+            true => {
+                on_asked();
+                send_bytes();
+            }
             false => result = Some(answer),
         }
     }

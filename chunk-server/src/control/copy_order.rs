@@ -15,6 +15,7 @@ use dfs_types::limits::MAX_LOCATIONS_PER_CHUNK;
 use dfs_types::{DfsError, ErrorCode, Position, TaskId};
 use tokio::time::Instant;
 use tonic::Streaming;
+use transport::CallLoad;
 
 use super::touch::touch_held;
 use crate::data::ingest::Target;
@@ -84,6 +85,7 @@ pub(super) struct Incoming {
     transfer: Option<TimedTransfer>,
     /// The hashes that the other node has of the groups; only of a quarantined copy.
     pub(super) stored: Vec<GroupHash>,
+    _load: CallLoad,
 }
 
 impl Incoming {
@@ -105,7 +107,7 @@ impl Incoming {
             request_id: server_kit::request_id::current().map(|id| id.to_string()).unwrap_or_default(),
             damaged: quarantined.is_some(),
         };
-        let mut client = data.peers.chunk_data(node)?;
+        let (mut client, _load) = data.peers.chunk_data(node)?;
         let transfer = Some(data.peers.transfers().begin(TransferKind::Get, node.named()));
         let call = async { client.get(request).await.map_err(|status| from_status(&status)) };
         let mut stream = within(IDLE, "the source's first answer", call).await?.into_inner();
@@ -118,7 +120,7 @@ impl Incoming {
             return Err(DfsError::new(ErrorCode::Integrity, text));
         }
         let stored = header.groups.as_chunks::<32>().0.to_vec();
-        Ok(Self { stream: Box::new(stream), transfer, stored })
+        Ok(Self { stream: Box::new(stream), transfer, stored, _load })
     }
 
     /// The whole of a good copy, not yet hashed.

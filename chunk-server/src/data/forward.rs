@@ -3,10 +3,11 @@
 //!
 //! Dropping a [`Forward`] ends the call, so that the next node keeps nothing either.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::put::{FIRST_ANSWER, Over};
+use dfs_proto::put::{AskingNodes, FIRST_ANSWER, Over};
 use dfs_proto::status::from_status;
 use dfs_proto::v1::{PutFailure, PutHeader, PutRequest, PutResponse, TransferKind, put_request::Part};
 use dfs_types::{DfsError, ErrorCode, NodeId};
@@ -16,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
-use transport::MultiplexedChannel;
+use transport::{CallLoad, MultiplexedChannel};
 
 use super::FORWARD_QUEUE_MESSAGES;
 use super::order::{NextNode, stream_deadline};
@@ -27,6 +28,7 @@ use crate::telemetry;
 pub struct Forward {
     queue: Option<mpsc::Sender<Bytes>>,
     call: Option<AbortOnDropHandle<Result<PutResponse, DfsError>>>,
+    _load: Option<CallLoad>,
     failed: Option<DfsError>,
     stall: Duration,
     node: PeerNode,
@@ -48,7 +50,10 @@ impl Forward {
     /// Starts the call to the next node. The bytes follow with [`Self::send`].
     pub fn start(peers: &Peers, next: NextNode) -> Self {
         let (queue, slices) = mpsc::channel(FORWARD_QUEUE_MESSAGES);
-        Self::spawn(peers, next, Some(queue), |channel, header| put_streamed(channel, header, slices))
+        let (nodes, id) = (peers.asking_nodes(), next.node.id.clone());
+        Self::spawn(peers, next, Some(queue), |channel, header| {
+            put_streamed(nodes, id, channel, header, slices)
+        })
     }
 
     /// The same for a chunk that is one message.
@@ -68,17 +73,18 @@ impl Forward {
         let stall = next.stall();
         let NextNode { node, header, behind } = next;
         let sealed_length = header.sealed_length;
-        let (call, failed) = match peers.multiplexed(&node) {
-            Ok(channel) => {
-                // Only a chunk that is not small asks first.
-                let call = put(Over(channel.for_call(!header.ask_first)), header);
-                (Some(AbortOnDropHandle::new(tokio::spawn(request_id::carry(call)))), None)
+        // Only a chunk that is not small asks first.
+        let (call, load, failed) = match peers.channel(&node, !header.ask_first) {
+            Ok((channel, load)) => {
+                let call = put(Over(channel), header);
+                (Some(AbortOnDropHandle::new(tokio::spawn(request_id::carry(call)))), Some(load), None)
             }
-            Err(error) => (None, Some(error)),
+            Err(error) => (None, None, Some(error)),
         };
         Self {
             queue,
             call,
+            _load: load,
             failed,
             stall,
             node,
@@ -208,6 +214,8 @@ async fn put_whole(
 }
 
 async fn put_streamed(
+    nodes: Arc<AskingNodes>,
+    id: NodeId,
     channel: Over<MultiplexedChannel>,
     header: PutHeader,
     mut slices: mpsc::Receiver<Bytes>,
@@ -232,7 +240,8 @@ async fn put_streamed(
         let mut request = tonic::Request::new(messages);
         request_id::propagate(request.metadata_mut().as_mut());
         let too_late = tokio::time::sleep(FIRST_ANSWER);
-        dfs_proto::put::put(channel, request, too_late, || go.cancel())
+        nodes
+            .put(id.as_str(), channel, request, too_late, || go.cancel())
             .await
             .map_err(|status| from_status(&status))
     })

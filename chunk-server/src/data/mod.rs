@@ -31,9 +31,11 @@ use transport::{Role, require_peer};
 use crate::blocking::BlockingPool;
 use crate::node::Node;
 use crate::peers::Peers;
+use crate::sizing::Sizing;
 use grants::Grants;
 
-/// Bytes of chunks that may be on their way through one chunk server's memory in puts.
+/// Bytes of chunks that may be on their way through the smallest chunk server's memory in puts. This and the other limits for users
+/// grow by [`Sizing`].
 pub(crate) const MAX_INGEST_BYTES_IN_FLIGHT: u64 = 256 * MIB;
 /// How many of these bytes one put may hold: two batches and the forward queue.
 const MAX_INGEST_BYTES_PER_STREAM: u64 = 8 * MIB;
@@ -90,16 +92,17 @@ pub struct DataPlane {
 }
 
 impl DataPlane {
-    pub fn new(node: Arc<Node>, pool: BlockingPool, peers: Peers) -> Self {
+    pub fn new(node: Arc<Node>, pool: BlockingPool, peers: Peers, sizing: Sizing) -> Self {
+        let limiter = |least, what| FairLimiter::new(sizing.scaled(least), what);
         Self {
             grants: Arc::new(Grants::new(node.clone())),
             node,
             pool,
             peers,
-            memory: std::array::from_fn(|_| FairLimiter::new(CLASS_KIB, "memory for incoming chunks")),
-            early: FairLimiter::new(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
-            coding: FairLimiter::new(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
-            reads: FairLimiter::new(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
+            memory: std::array::from_fn(|_| limiter(CLASS_KIB, "memory for incoming chunks")),
+            early: limiter(MAX_EARLY_BYTES / KIB, "memory for chunks that came too early"),
+            coding: limiter(MAX_CODING_BYTES / KIB, "memory for erasure coding"),
+            reads: limiter(MAX_GET_STREAMS as u64, "free slot for another concurrent read"),
             reads_for_copies: ConcurrencyLimiter::new(
                 MAX_GETS_FOR_COPIES,
                 "this node has no free slot for a read by another node now: retry later",

@@ -30,6 +30,7 @@ use transport::{Authority, Dialer, Expect, Identity, Role, Tls};
 
 use super::metadata::{CLUSTER_MS, FakeMetadata, node_keys};
 use crate::server::{ChunkServer, OpenStore, Opened, Setup};
+use crate::sizing::Sizing;
 use crate::store::memory::MemoryStore;
 use crate::store::segment::{OpenReport, SegmentStore, Settings};
 use crate::store::{ChunkKey, ChunkMeta, ChunkStore};
@@ -47,6 +48,7 @@ pub struct TestCluster {
     pub format_empty: Option<bool>,
     pub fstab: std::path::PathBuf,
     pub socket_dir: Option<std::path::PathBuf>,
+    pub sizing: Sizing,
 }
 
 pub struct TestNode {
@@ -87,6 +89,7 @@ impl TestCluster {
             format_empty: None,
             fstab: "/dev/null".into(),
             socket_dir: None,
+            sizing: Sizing::default(),
         }
     }
 
@@ -168,6 +171,7 @@ impl TestCluster {
             metadata: self.metadata_address.split(',').map(str::to_owned).collect(),
             metrics_listen: None,
             strangers_per_address: 256,
+            sizing: self.sizing,
             pace,
         };
         let shutdown = Shutdown::manual();

@@ -13,7 +13,7 @@ use crate::probes::probe;
 async fn a_probe_is_recorded_and_only_chunk_servers_get_an_echo() {
     let cluster = TestCluster::start().await;
     let node = cluster.node("n1").await;
-    let peers = Peers::new(Dialer::new(cluster.tls(Role::ChunkServer, "n2")));
+    let peers = Peers::new(Dialer::new(cluster.tls(Role::ChunkServer, "n2")), cluster.sizing.connections());
     probe(peers.clone(), PeerNode::parse(Some(&node.named())).unwrap()).await;
     let observed = peers.transfers().take();
     assert_eq!(observed.len(), 1);

@@ -1,17 +1,20 @@
 //! Puts wait for memory before they send their bytes.
 
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use chunk_format::seal::SealedChunk;
+use dfs_proto::put::AskingNodes;
 use dfs_proto::status::from_status;
 use dfs_proto::v1::chunk_data_client::ChunkDataClient;
 use dfs_proto::v1::{PutHeader, PutResponse};
 use dfs_types::ErrorCode;
 use dfs_types::limits::INGEST_BATCH_BYTES;
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
@@ -46,12 +49,13 @@ async fn take_all(
     client: &ChunkDataClient<Channel>,
     node: &TestNode,
     chunk: &SealedChunk,
+    first_epoch: u64,
 ) -> Vec<Asked> {
     // The last eighth is for other callers.
     let places = MAX_INGEST_BYTES_IN_FLIGHT / 4 / (2 * INGEST_BATCH_BYTES as u64) / 8 * 7;
     let mut admitted = Vec::new();
     for epoch in 0..places {
-        let mut asked = ask(cluster, client, &[node], chunk, 5 + epoch).await;
+        let mut asked = ask(cluster, client, &[node], chunk, first_epoch + epoch).await;
         assert_eq!(asked.answers.message().await.unwrap(), Some(PutResponse::default()));
         admitted.push(asked);
     }
@@ -66,7 +70,7 @@ async fn bytes_are_asked_for_when_there_is_memory_for_them() {
     let n1 = cluster.node("n1").await;
     let chunk = chunk(3_000_000, 1);
     let asks = cluster.data(&n1);
-    let mut admitted = take_all(&cluster, &asks, &n1, &chunk).await;
+    let mut admitted = take_all(&cluster, &asks, &n1, &chunk, 5).await;
     let mut late = ask(&cluster, &asks, &[&n1], &chunk, 1000).await;
     let early = timeout(Duration::from_millis(200), late.answers.message()).await;
     assert!(early.is_err(), "bytes were asked for without memory: {early:?}");
@@ -96,6 +100,52 @@ async fn bytes_are_asked_for_when_there_is_memory_for_them() {
     assert!(answer.already_had && answer.receipts.len() == 1);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_with_twice_the_memory_admits_twice_the_puts() {
+    let mut cluster = TestCluster::start().await;
+    cluster.sizing.0.memory_bytes *= 2;
+    let n1 = cluster.node("n1").await;
+    let (chunk, client) = (chunk(3_000_000, 1), cluster.data(&n1));
+    let both = async {
+        [
+            take_all(&cluster, &client, &n1, &chunk, 5).await,
+            take_all(&cluster, &client, &n1, &chunk, 100).await,
+        ]
+    };
+    // The first ones would end after `IDLE`, and make room.
+    let _admitted = timeout(IDLE / 2, both).await.expect("the second half waits for memory");
+}
+
+/// A caller sent its bytes unasked whenever the node had not begun to answer within 100 ms, as on a saturated machine or behind
+/// the 64 streams of a connection. The node refused most of such puts at once, and their replicas were left to repair.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_that_has_asked_once_gets_no_bytes_unasked() {
+    let cluster = TestCluster::start().await;
+    let n1 = cluster.node("n1").await;
+    let nodes = AskingNodes::default();
+    // Returns how often it was told to send the bytes. Its patience for the first answer is over at once.
+    let put = async |seed: u8| {
+        let chunk = chunk(1_000_000, seed);
+        let header = PutHeader { ask_first: true, ..cluster.put_header(&[&n1], &chunk, seed.into()) };
+        let (mut all, told) = (messages(header, &chunk.bytes), AtomicUsize::new(0));
+        let (header, go) = (all.remove(0), CancellationToken::new());
+        let rest = go.clone().cancelled_owned().map(|()| futures::stream::iter(all)).flatten_stream();
+        let request = futures::stream::iter([header]).chain(rest);
+        let send_bytes = || {
+            told.fetch_add(1, Ordering::Relaxed);
+            go.cancel();
+        };
+        let channel = cluster.channel(cluster.client_tls(), &n1);
+        nodes.put("n1", channel, request, std::future::ready(()), send_bytes).await.unwrap();
+        told.into_inner()
+    };
+    // Until it has asked, the node may be one of release 0.1.
+    assert!(put(5).await > 1);
+    assert_eq!(put(6).await, 1);
+    nodes.forget("n1");
+    assert!(put(7).await > 1);
+}
+
 /// A put was given up while the next node had no memory for it yet. The request to that node stayed open, so the put
 /// got memory there later, and held it until it timed out.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,7 +153,7 @@ async fn a_put_that_is_given_up_does_not_wait_at_the_next_node() {
     let cluster = TestCluster::start().await;
     let (n1, n2) = (cluster.node("n1").await, cluster.node("n2").await);
     let chunk = chunk(3_000_000, 1);
-    let admitted = take_all(&cluster, &cluster.data(&n2), &n2, &chunk).await;
+    let admitted = take_all(&cluster, &cluster.data(&n2), &n2, &chunk, 5).await;
     let puts_at_n2 = async |count: usize| {
         while n2.server.node().user_streams() as usize != count {
             tokio::task::yield_now().await;

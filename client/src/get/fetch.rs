@@ -123,6 +123,7 @@ pub(super) async fn fetch_stored(
     };
     let wanted = Wanted { key, secret, size, range };
     let _reservation = super::paced::wait_to_fetch(reading, &mut chunk, wanted.sent_bytes()).await?;
+    let permit = super::paced::enter_window(reading, &mut chunk, wanted.sent_bytes()).await?;
     let _timing = reading.client.inner.longest.time();
     let patience = reading.client.inner.awake.deadline(reading.client.patience());
     let mut refreshes = 0;
@@ -148,7 +149,12 @@ pub(super) async fn fetch_stored(
         };
         drop(local);
         let Nobody { error, busy } = match read {
-            Ok(bytes) => return Ok(bytes),
+            Ok(bytes) => {
+                if let Some(permit) = permit {
+                    permit.succeeded(true);
+                }
+                return Ok(bytes);
+            }
             Err(nobody) => nobody,
         };
         if patience.remaining().is_zero() || (refreshes >= MAX_REFRESHES && !busy) {

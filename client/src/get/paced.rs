@@ -1,5 +1,6 @@
 //! Reading under a rate limit. A part waits for its turn before any deadline runs, and then comes at full speed. So no node
 //! looks slow, and none is asked twice for that. Parts are short, so that the traffic is even.
+//! A part of a gateway waits for the congestion window in the same way.
 
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use dfs_types::limits::MIB;
 use tokio::time::Instant;
 
 use super::fetch::Reading;
+use crate::congestion::WindowPermit;
 use crate::{Client, Result};
 
 /// Each part costs a call, a proof and the chunk's tags.
@@ -31,11 +33,29 @@ pub(super) async fn wait_to_fetch(
     let Some(limit) = &reading.client.rate_limit else { return Ok(None) };
     let start = Instant::now();
     let reservation = limit.reserve(bytes, Duration::ZERO).await;
-    if start.elapsed() > PLAN_KEEPS {
+    renew_plan(reading, chunk, start).await?;
+    Ok(Some(reservation))
+}
+
+/// The same for the congestion window.
+pub(super) async fn enter_window<'r>(
+    reading: &'r Reading,
+    chunk: &mut v1::ReadChunk,
+    bytes: u64,
+) -> Result<Option<WindowPermit<'r>>> {
+    let Some(window) = &reading.client.inner.dials.get_window else { return Ok(None) };
+    let start = Instant::now();
+    let permit = window.enter(&reading.realm, bytes, reading.client.patience()).await;
+    renew_plan(reading, chunk, start).await?;
+    Ok(permit)
+}
+
+async fn renew_plan(reading: &Reading, chunk: &mut v1::ReadChunk, waits_since: Instant) -> Result<()> {
+    if waits_since.elapsed() > PLAN_KEEPS {
         let id = ChunkId::from_slice(&chunk.chunk_id)?;
         // Boxed, so that reads without a limit have no larger future.
         let fresh = Box::pin(reading.pinned.chunk_at(&reading.client, chunk.offset, &id)).await?;
         *chunk = fresh;
     }
-    Ok(Some(reservation))
+    Ok(())
 }

@@ -98,9 +98,9 @@ async fn get_groups(
     grant: Bytes,
     received: &Meter,
 ) -> Result<(BytesMut, Bytes), Refusal> {
-    let node = client.inner.dials.node_channel(address).map_err(Refusal::Answered)?;
     let expected = asked.sent_bytes;
-    let node = node.for_call(expected <= DATA_MESSAGE_BYTES as u64);
+    let is_small = expected <= DATA_MESSAGE_BYTES as u64;
+    let (node, _load) = client.inner.dials.node_channel(address, is_small).map_err(Refusal::Answered)?;
     let request_id = new_call_id();
     let request = v1::GetRequest {
         grant,

@@ -178,6 +178,15 @@ pub(crate) struct Wish<'a> {
 /// converts later.
 pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durability> {
     let _reservation = super::paced::wait_to_send(upload, &mut wish).await;
+    let permit = super::paced::enter_window(upload, &mut wish).await;
+    let proof = send_until_durable(upload, wish).await?;
+    if let Some(permit) = permit {
+        permit.succeeded(!proof.receipts.is_empty() || proof.stripe.is_some());
+    }
+    Ok(proof)
+}
+
+async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durability> {
     let _timing = upload.client.inner.longest.time();
     let (target, min_ack) = (upload.policy.target as usize, upload.policy.min_ack as usize);
     let start = Instant::now();

@@ -1,5 +1,6 @@
 //! Sending under a rate limit. A chunk waits for its turn before any deadline runs. Then its slices are spread over a few
 //! seconds at most, because nodes end a put that stalls or is too slow. So a low limit makes pauses between chunks.
+//! A chunk of a gateway waits for the congestion window in the same way.
 
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::chunk::{Upload, Wish};
 use crate::Client;
+use crate::congestion::WindowPermit;
 
 /// Between two slices.
 const LONGEST_GAP: Duration = Duration::from_millis(FORWARD_STALL_MS / 8);
@@ -40,6 +42,17 @@ pub(super) async fn wait_to_send(upload: &Upload, wish: &mut Wish<'_>) -> Option
         wish.plan = None;
     }
     Some(reservation)
+}
+
+/// Waits for the congestion window, and drops a plan that has grown old meanwhile.
+pub(super) async fn enter_window<'u>(upload: &'u Upload, wish: &mut Wish<'_>) -> Option<WindowPermit<'u>> {
+    let window = upload.client.inner.dials.put_window.as_ref()?;
+    let start = Instant::now();
+    let permit = window.enter(&upload.realm, wish.bytes.len() as u64, upload.client.patience()).await;
+    if start.elapsed() > PLAN_KEEPS {
+        wish.plan = None;
+    }
+    permit
 }
 
 /// The body of a put of `length` bytes, at the client's pace.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use dfs_proto::put::{FIRST_ANSWER, Over, put};
+use dfs_proto::put::{FIRST_ANSWER, Over};
 use dfs_proto::status::{ERROR_TRAILER, from_status};
 use dfs_proto::v1;
 use dfs_types::limits::{DATA_MESSAGE_BYTES, FORWARD_STALL_MS};
@@ -62,7 +62,6 @@ pub(crate) async fn send(
     };
     let unnamed = v1::NodeAddress::default();
     let address = first.node.as_ref().unwrap_or(&unnamed);
-    let node = client.inner.dials.node_channel(address).map_err(SendError::Node)?;
     let request_id = new_call_id();
     let header = v1::PutHeader {
         realm_id: parcel.realm.clone(),
@@ -78,7 +77,8 @@ pub(crate) async fn send(
         ask_first: parcel.known || parcel.bytes.len() > DATA_MESSAGE_BYTES,
         stripe: parcel.stripe,
     };
-    let node = Over(node.for_call(!header.ask_first));
+    let (node, _load) =
+        client.inner.dials.node_channel(address, !header.ask_first).map_err(SendError::Node)?;
     let meter = Arc::new(Meter::new());
     let stop = CancellationToken::new();
     // When this call ends, the stream ends too, so an early answer saves the rest of the bytes.
@@ -97,8 +97,9 @@ pub(crate) async fn send(
     let total = parcel.bytes.len() as u64;
 
     let stall = LEAST_STALL.max(STALL * parcel.nodes.len() as u32);
+    let (nodes, id) = (&client.inner.dials.asking_nodes, &address.node_id);
     let answer = tokio::select! {
-        answer = put(node, request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
+        answer = nodes.put(id, Over(node), request, sleep(FIRST_ANSWER), || go.cancel()).instrument(span) => Some(answer),
         () = late(&meter, total, stall, stall) => None,
         () = client.inner.dials.silent(address, || meter.idle()) => None,
         error = deadline.overrun(|| meter.moving()) => {

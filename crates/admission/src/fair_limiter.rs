@@ -73,6 +73,13 @@ impl FairLimiter {
         self.lock().shares.has_waiters()
     }
 
+    /// Changes the capacity, which must stay at least as large as any amount that waits. Permits that are held stay good.
+    pub fn resize(&self, capacity: u64) {
+        let mut shared = self.lock();
+        let served = shared.shares.resize(capacity);
+        shared.wake(&served);
+    }
+
     fn ask(&self, caller: PrincipalId, amount: u64) -> Result<FairPermit, DfsError> {
         let mut shared = self.lock();
         let number = shared.shares.ask(caller, amount).ok_or_else(|| self.overloaded())?;
@@ -154,6 +161,19 @@ mod tests {
         drop((permit, holder.await.unwrap()));
         let shared = limiter.lock();
         assert!(shared.signals.is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_capacity_counts_what_is_held() {
+        let limiter = FairLimiter::new(3, "slot");
+        let mut held: Vec<_> = (0..3).map(|_| limiter.try_acquire(ANN, 1).unwrap()).collect();
+        limiter.resize(1);
+        held.truncate(1);
+        assert!(limiter.try_acquire(ANN, 1).is_err());
+        let (second, ()) = tokio::join!(limiter.acquire(ANN, 1, soon()), async { limiter.resize(2) });
+        assert!(second.is_ok() && limiter.try_acquire(ANN, 1).is_err());
+        drop((held, second));
+        assert!(limiter.try_acquire(ANN, 2).is_ok());
     }
 
     #[tokio::test(start_paused = true)]

@@ -23,6 +23,8 @@ pub type Number = u64;
 pub struct FairShares {
     capacity: u64,
     free: u64,
+    /// What callers hold beyond a capacity that has shrunk.
+    excess: u64,
     /// How many may wait.
     most_waiting: usize,
     waiting: usize,
@@ -48,7 +50,15 @@ struct Hold {
 
 impl FairShares {
     pub fn new(capacity: u64, most_waiting: usize) -> Self {
-        Self { capacity, free: capacity, most_waiting, waiting: 0, last: 0, callers: BTreeMap::new() }
+        Self {
+            capacity,
+            free: capacity,
+            excess: 0,
+            most_waiting,
+            waiting: 0,
+            last: 0,
+            callers: BTreeMap::new(),
+        }
     }
 
     /// A caller wants so much. [`Self::holds`] says whether it has that at once; otherwise it waits. None if too many
@@ -96,11 +106,21 @@ impl FairShares {
             if hold.recalled {
                 account.recalled -= hold.amount;
             }
-            self.free += hold.amount;
+            self.free += hold.amount.saturating_sub(self.excess);
+            self.excess = self.excess.saturating_sub(hold.amount);
         } else if account.waits.remove(&number).is_some() {
             self.waiting -= 1;
         }
         self.forget_if_done(caller);
+        self.serve()
+    }
+
+    /// Changes the capacity, which must stay at least as large as any amount that waits. Callers keep what they hold. Answers
+    /// what others have got by that.
+    pub fn resize(&mut self, capacity: u64) -> Vec<Number> {
+        let held = self.capacity + self.excess - self.free;
+        (self.capacity, self.free, self.excess) =
+            (capacity, capacity.saturating_sub(held), held.saturating_sub(capacity));
         self.serve()
     }
 

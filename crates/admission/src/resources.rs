@@ -22,6 +22,12 @@ impl Resources {
         });
         *DETECTED
     }
+
+    /// The cores for which there is so much memory each. What a process keeps for each core follows this count, because a small
+    /// container often sees all cores of a large machine.
+    pub fn cores_with(self, bytes_each: u64) -> usize {
+        usize::try_from(self.memory_bytes / bytes_each).map_or(self.cores, |backed| backed.min(self.cores))
+    }
 }
 
 /// The lowest of the machine's memory and the limits of this process's cgroup and of its parents.

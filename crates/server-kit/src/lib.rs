@@ -38,6 +38,7 @@ pub mod secret_command;
 pub mod secret_file;
 mod series;
 pub mod shutdown;
+pub mod sizing;
 mod span_fields;
 pub mod supervisor;
 pub mod system_entries;
@@ -49,7 +50,7 @@ pub mod wrong_port;
 
 mod file_stamp;
 
-pub use admission::bindable_ip;
+pub use admission::{Resources, bindable_ip};
 pub use background_work as worker;
 pub use blocking::BlockingPool;
 pub use config::ConfigError;

@@ -49,6 +49,10 @@ pub trait ServerSettings:
         cores
     }
 
+    /// Sets up what the whole process shares, such as the allocator. It runs before any thread starts, and before the settings
+    /// are checked.
+    fn size_process(&self) {}
+
     /// All that can be found wrong without the network, and without changing the data directory: values,
     /// files of keys and certificates, addresses to listen on, and whose the data directory is.
     fn check(&self) -> Result<(), DfsError>;
@@ -134,6 +138,7 @@ where
         Action::Probe(probe) => return ask(&loaded.settings, probe),
         Action::Serve => {}
     }
+    loaded.settings.size_process();
     let log = match prepare::<S>(&loaded.settings.logs()) {
         Ok(log) => log,
         Err(error) => {
@@ -147,8 +152,7 @@ where
     let mut threads = tokio::runtime::Builder::new_multi_thread();
     // Tokio reads this variable itself, but only if nobody names a number.
     if std::env::var_os("TOKIO_WORKER_THREADS").is_none() {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        threads.worker_threads(S::threads(cores));
+        threads.worker_threads(S::threads(crate::Resources::detect().cores));
     }
     let runtime = match threads.enable_all().build() {
         Ok(runtime) => runtime,

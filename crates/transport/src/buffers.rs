@@ -5,10 +5,11 @@
 //! So a process has a few. A connection takes one for reading or for writing, and only while there are bytes in it. If it gets
 //! none, it does not wait, and goes on with short reads and writes. Peers that hold all of them only slow others down a little.
 //!
-//! The price is up to 8 MiB in each process, and one more copy of what is read ahead.
+//! The price is up to 8 MiB in each process, or 1 MiB for each core of a large server, and one more copy of what is read ahead.
 
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
+use std::sync::Once;
 use std::task::{Context, Poll, ready};
 
 use dfs_types::limits::KIB;
@@ -19,11 +20,20 @@ use tokio::task::coop;
 
 /// A connection that moves much content reads or writes so many bytes with one call to the system, if it gets a large buffer.
 const LARGE_BUFFER_BYTES: usize = 256 * KIB as usize;
-/// The large buffers of all connections of one process.
+/// The large buffers of all connections of one process, unless it asks for more.
 const MAX_LARGE_BUFFERS: usize = 32;
+/// A core reads or writes one buffer at a time. The others wait for their sockets.
+const LARGE_BUFFERS_PER_CORE: usize = 4;
 
 /// One permit for each large buffer that this process may have.
 static LARGE_BUFFERS: Semaphore = Semaphore::const_new(MAX_LARGE_BUFFERS);
+
+/// Allows as many large buffers as so many cores keep busy. Only the first call of a process counts.
+pub fn allow_large_buffers_for(cores: usize) {
+    static ALLOWED: Once = Once::new();
+    let more = (cores * LARGE_BUFFERS_PER_CORE).saturating_sub(MAX_LARGE_BUFFERS);
+    ALLOWED.call_once(|| LARGE_BUFFERS.add_permits(more));
+}
 
 /// The socket below TLS. While the peer sends much, it reads many records with one call.
 #[derive(Debug)]

@@ -13,7 +13,7 @@
 //! - [`body_limits`]: what all request bodies together may take of memory, and each of time. `answers`: the same for answers
 //!   that nobody takes. [`body`]: a look at the frames of a body on its way.
 //! - [`buffers`]: a few large buffers for the connections that move much content.
-//! - [`dial`], [`pool`]: gRPC channels to a server of a known role and id.
+//! - [`dial`], [`pool`], `connection_set`: gRPC channels to a server of a known role and id.
 //! - [`local`]: Unix sockets without TLS, between a gateway and the chunk servers of its machine.
 //! - `multiplex`: small calls as items of one long-lived stream, at both ends.
 //! - [`probe`](mod@probe): is a server alive, is it ready? `proxy`: connections to gateways that may have a proxy before them.
@@ -33,6 +33,7 @@ pub mod buffers;
 #[cfg(feature = "authority")]
 pub mod ca;
 pub mod certificate;
+mod connection_set;
 #[cfg(feature = "server")]
 mod connections;
 pub mod dial;
@@ -78,6 +79,7 @@ pub use body_limits::BodyLimits;
 #[cfg(feature = "authority")]
 pub use ca::{Authority, Issued};
 pub use certificate::Certificate;
+pub use connection_set::{CallLoad, PoolLimits};
 #[cfg(feature = "server")]
 pub use connections::{Caller, RequestUser, admit, admit_user, serve_for};
 pub use dial::{Dialer, Expect};

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 
 use super::{ACCEPT_BACKOFF, ListenLimits, OnRefusal, READY_CONNECTIONS, TlsListener};
 use crate::certificate::Revoked;
+use crate::connection_set::MAX_CONNECTIONS_PER_SERVER;
 use crate::connections::Connections;
 use crate::error::TransportError;
 use crate::local::{enlarge_buffer, is_socket, must_be_trusted};
@@ -20,8 +21,8 @@ use crate::stream::PeerStream;
 
 /// The address that logs and limits have for callers on a socket.
 const CALLER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-/// A gateway needs one. So few take next to nothing from the open files of the server's port.
-const MAX_CONNECTIONS: usize = 64;
+/// For sixteen busy gateways of a large machine. Only they can connect, so the port keeps its open files.
+const MAX_CONNECTIONS: usize = 16 * MAX_CONNECTIONS_PER_SERVER;
 
 /// Is told the bytes that were just received and sent.
 pub(crate) type OnBytes = Arc<dyn Fn(usize, usize) + Send + Sync>;

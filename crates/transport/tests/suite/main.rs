@@ -2,6 +2,7 @@
 
 mod bench;
 mod connection_age;
+mod connection_sets;
 mod handshake;
 mod http1;
 mod issuing;

@@ -8,6 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use dfs_types::NodeId;
+use dfs_types::limits::GATEWAY_MEMORY_BYTES;
+use server_kit::Resources;
+use server_kit::sizing::{ASSUMED_CHUNK_SERVERS, transfer_memory_bytes};
 
 use super::layout::{Layout, ServerFolder};
 use super::plan::{Plan, Role, Server};
@@ -15,6 +18,8 @@ use super::process::Running;
 use crate::CliError;
 
 const SOCKET_DIR_VARIABLE: &str = "DFS_SOCKET_DIR";
+pub(crate) const TRANSFER_MEMORY_VARIABLE: &str = "DFS_TRANSFER_MEMORY_BYTES";
+const GATEWAY_MEMORY_VARIABLE: &str = "DFS_MEMORY_BYTES";
 /// A log that is longer than this is renamed when its server starts. One older log is kept.
 const MAX_LOG_BYTES: u64 = 64 << 20;
 
@@ -45,6 +50,10 @@ pub(super) fn spawn(
     command.env(server_kit::supervisor::VARIABLE, "dev");
     if std::env::var_os(SOCKET_DIR_VARIABLE).is_none() {
         command.envs(socket_dir(layout, plan, server).map(|dir| (SOCKET_DIR_VARIABLE, dir)));
+    }
+    let share = memory_share(Resources::detect(), plan, server.role);
+    if let Some((name, bytes)) = share.filter(|(name, _)| std::env::var_os(name).is_none()) {
+        command.env(name, bytes.to_string());
     }
     let log = open_log(&folder.log)?;
     let also = log.try_clone().map_err(|error| CliError::io("sharing the log", error))?;
@@ -152,6 +161,21 @@ fn arguments(
     arguments
 }
 
+/// The variable for a server's memory, if the plan has more servers of its role than their default allows for.
+fn memory_share(machine: Resources, plan: &Plan, role: Role) -> Option<(&'static str, u64)> {
+    let count = plan.of(role).count();
+    match role {
+        Role::ChunkServer if count > ASSUMED_CHUNK_SERVERS => {
+            Some((TRANSFER_MEMORY_VARIABLE, transfer_memory_bytes(machine, count)))
+        }
+        Role::Gateway if count > 1 => Some((
+            GATEWAY_MEMORY_VARIABLE,
+            (machine.memory_bytes / 8 / count as u64).max(GATEWAY_MEMORY_BYTES),
+        )),
+        Role::ChunkServer | Role::Gateway | Role::MetadataServer | Role::IpfsBridge => None,
+    }
+}
+
 /// A gateway and the chunk server with its number count as one machine. None for other servers, if the path is too long for a
 /// socket, and if a proxy stands before the servers, which must see all traffic.
 fn socket_dir(layout: &Layout, plan: &Plan, server: &Server) -> Option<PathBuf> {
@@ -250,6 +274,25 @@ mod tests {
         assert!(sharing(&format!("/nowhere/{}", "c".repeat(90)), &plan).is_empty());
         plan.listen_ip = Some(std::net::Ipv4Addr::new(127, 0, 0, 2));
         assert!(sharing("/nowhere/c", &plan).is_empty());
+    }
+
+    #[test]
+    fn many_servers_divide_the_memory_of_their_role() {
+        let mut plan = Plan::new(String::new());
+        let gib = |plan: &Plan, machine: u64| {
+            let machine = Resources { cores: 64, memory_bytes: machine << 30 };
+            [Role::ChunkServer, Role::Gateway].map(|role| {
+                memory_share(machine, plan, role).map(|(_, bytes)| bytes as f64 / f64::from(1 << 30))
+            })
+        };
+        plan.add(Role::ChunkServer, 1, None);
+        plan.add_gateway(20, 21);
+        assert_eq!(gib(&plan, 256), [None, None]);
+        for port in 2..=16 {
+            plan.add(Role::ChunkServer, port, None);
+        }
+        plan.add_gateway(22, 23);
+        assert_eq!([gib(&plan, 256), gib(&plan, 2)], [[Some(4.0), Some(16.0)], [Some(1.0), Some(0.5)]]);
     }
 
     #[test]

@@ -9,7 +9,8 @@ use dfs_client::v1::ServerRole;
 use dfs_types::NodeId;
 use futures::future::join_all;
 use rustix::process::Signal;
-use server_kit::pinned_dir;
+use server_kit::sizing::transfer_memory_bytes;
+use server_kit::{Resources, pinned_dir};
 use tokio::time::{Instant, timeout};
 
 use super::disk::{Disk, LABEL};
@@ -20,7 +21,7 @@ use super::network::LOOPBACK;
 use super::{variable, variables};
 use crate::CliError;
 use crate::dev::restart::{Invocation, Supervised};
-use crate::dev::spawn::find_program;
+use crate::dev::spawn::{TRANSFER_MEMORY_VARIABLE, find_program};
 use crate::machine::disk_layout::member_dir;
 
 /// Chunks leave little more than a member's usual reserve of up to 1 GiB, below which one full disk would stop all puts. This
@@ -112,7 +113,9 @@ impl Instance {
             variables::names().chain(WITHHELD.map(str::to_owned)).map(|name| (name, None)).collect();
         let defaults = DEFAULTS.into_iter().map(|(name, value)| (name, OsString::from(value)));
         let sockets = self.socket_dir().filter(|_| server.role != ServerRole::Metadata);
-        for (name, value) in defaults.chain(sockets.map(|dir| ("DFS_SOCKET_DIR", dir.into()))) {
+        let memory =
+            (server.role == ServerRole::Chunk).then(|| (TRANSFER_MEMORY_VARIABLE, self.transfer_memory()));
+        for (name, value) in defaults.chain(sockets.map(|dir| ("DFS_SOCKET_DIR", dir.into()))).chain(memory) {
             changes.extend(variable(name).is_none().then(|| (name.to_owned(), Some(value))));
         }
         // The server opens its data directory through this one, which keeps the lock for as long as the server runs.
@@ -140,6 +143,12 @@ impl Instance {
             requires: disk.file(LABEL),
             lock: dir.map(|dir| dir.file().clone()),
         })
+    }
+
+    /// One chunk server's share of the machine. Those whose disks are missing count too, because they may come back.
+    fn transfer_memory(&self) -> OsString {
+        let nodes = self.manifest.servers().iter().filter(|server| server.role == ServerRole::Chunk).count();
+        transfer_memory_bytes(Resources::detect(), nodes).to_string().into()
     }
 
     /// On no disk, because any may die. Without it the gateway reaches the chunk servers by TLS.
