@@ -259,6 +259,12 @@ pub const METRICS: &[Metric] = &[
         &[],
         "Leader: cluster time since the members last finished hashing all rows of their state; 0 if they compare none",
     ),
+    Metric::new(
+        "fs_lifecycle_lag_seconds",
+        Gauge,
+        &[],
+        "Leader: time since the last complete lifecycle walk began, in the bucket that is furthest behind. Up to an hour is normal",
+    ),
     Metric::new("fs_releases_queued", Gauge, &[], "Leader: manifests whose references are being released"),
     Metric::new(
         "fs_metadata_inconsistent_rows",

@@ -20,6 +20,7 @@ use crate::rows::{self, RowError};
 use crate::rules::clocks::DAY_MS;
 use crate::rules::lifecycle::{Due, lifecycle_day_ms};
 use crate::rules::locks;
+use crate::rules::versioning::has_versions;
 use crate::rules::versions::file_of;
 
 /// How many names, and how many past versions, one step looks at. It can be up to twice as many.
@@ -212,7 +213,8 @@ impl LifecycleWalk {
             prefix,
             cursor: &cursor,
             limit: LOOKED_AT as u32,
-            include_markers: true,
+            // Only these buckets have delete markers. The others need not read their deleted names.
+            include_markers: has_versions(&asked.bucket),
             start_after: &after,
             ..Default::default()
         };

@@ -1,126 +1,185 @@
 //! Carries out the lifecycle rules of buckets. From time to time, and soon after the rules have changed, it walks over every
 //! bucket that has rules, and proposes to delete what is due. Apply decides it again.
+//!
+//! A walk consists of turns, and `lifecycle/schedule.rs` says whose turn it is. A turn proposes one batch and waits for it, so a
+//! user's write never has more than one batch of this worker ahead of it in the log.
+
+mod schedule;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, DfsError, MonotonicMillis};
-use metadata_core::authz::OpenTags;
+use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_EXPIRED_AT_ONCE};
+use dfs_types::{BucketId, DfsError, UploadId};
+use futures::future::try_join_all;
 use metadata_core::query::{self, LifecycleStep, LifecycleWalk};
 use server_kit::{Next, Work};
+use tokio::time::Instant;
 
+use self::schedule::{Schedule, TurnOutcome, walk_interval_ms};
 use super::{Timing, propose};
 use crate::pipeline::Operations;
-use crate::raft::StateView;
 
-/// Pause between two looks for new rules.
-const PAUSE: Duration = Duration::from_secs(5);
-/// Walks over a bucket in each day of its rules.
-const WALKS_A_DAY: u64 = 24;
-/// The pause after a long walk is this many times as long as the walk, so that it takes little of a core.
-const REST_SHARE: u64 = 20;
-/// If a walk fails, the bucket is tried again after this time, and others come first.
-const RETRY_MS: u64 = 60 * 1000;
-/// Buckets whose rules are looked at together.
+/// Between two polls for buckets that need a walk, unless days are short.
+const POLL_INTERVAL_MS: u64 = 5_000;
+/// Buckets whose rules are read together.
 const BUCKETS: usize = 64;
+/// A turn searches until it has found so much: as much as the workers behind it delete in one round trip of the log.
+const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
+/// Or for so long. Few due versions among many others then still share a command.
+const TURN_SEARCH: Duration = Duration::from_millis(20);
 
 pub struct Lifecycle {
     operations: Operations,
     timing: Timing,
-    walk: Option<Walk>,
-    /// Buckets over which a walk has gone: the position of their rules then, and the time of the next walk.
-    seen: BTreeMap<BucketId, (u64, MonotonicMillis)>,
-    after: Option<BucketId>,
+    schedule: Schedule,
+    /// Those that wait for their next turn.
+    walks: BTreeMap<BucketId, Walk>,
 }
 
 struct Walk {
     rules: LifecycleWalk,
-    began: MonotonicMillis,
     deleted: u64,
+    /// The time of the steps that led to no deletion.
+    fruitless: Duration,
 }
 
-impl Walk {
-    /// The next command. None: nothing is due among what was looked at.
-    fn next_command(
-        &mut self,
-        view: &StateView,
-        keys: &dyn OpenTags,
-    ) -> Result<Option<v1::ExpireObjects>, DfsError> {
-        let LifecycleStep { versions, uploads, inconsistent, .. } = self.rules.step(view, keys)?;
-        let (bucket, rules_position) = (self.rules.bucket, self.rules.position);
-        for error in inconsistent {
-            tracing::error!(%bucket, %error, "a file does not expire, because a row cannot be used");
-        }
-        if versions.is_empty() && uploads.is_empty() {
-            return Ok(None);
-        }
-        let upload_ids = uploads.into_iter().map(|id| id.to_vec().into()).collect();
-        let bucket_id = bucket.to_vec().into();
-        Ok(Some(v1::ExpireObjects { bucket_id, versions, upload_ids, rules_position }))
+/// What one turn has found.
+#[derive(Default)]
+struct ExpiryBatch {
+    versions: Vec<v1::DueVersion>,
+    uploads: Vec<UploadId>,
+    /// The time of the steps that found it.
+    search: Duration,
+}
+
+impl ExpiryBatch {
+    fn commands(&self, walk: &LifecycleWalk) -> Vec<v1::ExpireObjects> {
+        let (bucket_id, rules_position) = (walk.bucket.to_vec().into(), walk.position);
+        let empty = v1::ExpireObjects { bucket_id, rules_position, ..Default::default() };
+        let versions = self.versions.chunks(MAX_EXPIRED_AT_ONCE);
+        let versions = versions.map(|some| v1::ExpireObjects { versions: some.to_vec(), ..empty.clone() });
+        let uploads = self.uploads.chunks(MAX_EXPIRED_AT_ONCE).map(|some| v1::ExpireObjects {
+            upload_ids: some.iter().map(|id| id.to_vec().into()).collect(),
+            ..empty.clone()
+        });
+        versions.chain(uploads).collect()
     }
 }
 
 impl Lifecycle {
     pub fn new(operations: Operations, timing: Timing) -> Self {
-        Self { operations, timing, walk: None, seen: BTreeMap::new(), after: None }
+        Self { operations, timing, schedule: Schedule::default(), walks: BTreeMap::new() }
     }
 
-    /// Finds the next bucket for which it is time.
-    fn choose(&mut self, view: &StateView) -> Result<Next, DfsError> {
+    /// Shows the next page of buckets with rules to the schedule, if it is time.
+    fn poll(&mut self, day_ms: u64) -> Result<(), DfsError> {
         let now = self.operations.now();
-        let page = query::lifecycles_page(view, self.after, BUCKETS)?;
+        if now < self.schedule.next_poll {
+            return Ok(());
+        }
+        let view = self.operations.parts.consensus.local_view()?;
+        let page = query::lifecycles_page(&view, self.schedule.polled_through, BUCKETS)?;
+        for (bucket, _) in page.iter().filter(|(_, position)| position.is_none()) {
+            tracing::error!(%bucket, "the lifecycle rules of a bucket cannot be read");
+        }
         let is_last = page.len() < BUCKETS;
-        for (bucket, position) in page {
-            self.after = Some(bucket);
-            let Some(position) = position else {
-                tracing::error!(%bucket, "the lifecycle rules of a bucket cannot be read");
-                continue;
+        self.schedule.offer(&page, is_last, now);
+        if is_last {
+            let pause_ms = match walk_interval_ms(day_ms) {
+                short if short < POLL_INTERVAL_MS => short,
+                _ => POLL_INTERVAL_MS.max(self.timing.replicas.background_ms),
             };
-            let rests = |(seen, until): &(u64, MonotonicMillis)| *seen == position && now < *until;
-            if self.seen.get(&bucket).is_some_and(rests) {
-                continue;
-            }
-            self.seen.insert(bucket, (position, now + RETRY_MS));
-            if let Some(rules) = LifecycleWalk::new(view, bucket)? {
-                self.walk = Some(Walk { rules, began: now, deleted: 0 });
-                return Ok(Next::Now);
-            }
+            self.schedule.next_poll = now + pause_ms;
+            self.show_lag();
         }
-        if !is_last {
-            return Ok(Next::Now);
+        Ok(())
+    }
+
+    fn show_lag(&self) {
+        let lag_ms = self.schedule.lag_ms(self.operations.now());
+        metrics::gauge!("fs_lifecycle_lag_seconds").set(lag_ms as f64 / 1e3);
+    }
+
+    /// If it fails, the walk is gone.
+    async fn turn(&mut self, bucket: BucketId) -> Result<TurnOutcome, DfsError> {
+        let mut walk = match self.walks.remove(&bucket) {
+            Some(walk) => walk,
+            None => match LifecycleWalk::new(&self.operations.parts.consensus.local_view()?, bucket)? {
+                Some(rules) => Walk { rules, deleted: 0, fruitless: Duration::ZERO },
+                None => return Ok(TurnOutcome::NotApplicable),
+            },
+        };
+        let batch = self.search(&mut walk).await?;
+        let commands = batch.commands(&walk.rules).into_iter();
+        let results =
+            try_join_all(commands.map(|c| propose(&self.operations, Kind::ExpireObjects(c)))).await?;
+        match results.iter().map(|result| result.count).sum::<u64>() {
+            0 => walk.fruitless += batch.search,
+            count => walk.deleted += count,
         }
-        self.after = None;
-        // Forgets buckets whose pause is over, and with them those that were deleted.
-        self.seen.retain(|_, (_, until)| now < *until);
-        let between_walks = Duration::from_millis(query::lifecycle_day_ms(view)? / WALKS_A_DAY);
-        Ok(if between_walks < PAUSE { Next::After(between_walks) } else { self.timing.pause_at_least(PAUSE) })
+        if !walk.rules.ended {
+            self.walks.insert(bucket, walk);
+            return Ok(TurnOutcome::Unfinished);
+        }
+        if walk.deleted > 0 {
+            tracing::info!(%bucket, count = walk.deleted, "deleted by the bucket's lifecycle rules");
+        }
+        Ok(TurnOutcome::Finished { fruitless_ms: walk.fruitless.as_millis() as u64 })
+    }
+
+    async fn search(&self, walk: &mut Walk) -> Result<ExpiryBatch, DfsError> {
+        let parts = &*self.operations.parts;
+        let (mut batch, end) = (ExpiryBatch::default(), Instant::now() + TURN_SEARCH);
+        loop {
+            let began = Instant::now();
+            let LifecycleStep { versions, uploads, inconsistent, .. } =
+                walk.rules.step(&parts.consensus.local_view()?, parts)?;
+            for error in inconsistent {
+                let bucket = walk.rules.bucket;
+                tracing::error!(%bucket, %error, "a file does not expire, because a row cannot be used");
+            }
+            if versions.is_empty() && uploads.is_empty() {
+                walk.fruitless += began.elapsed();
+            } else {
+                batch.search += began.elapsed();
+            }
+            batch.versions.extend(versions);
+            batch.uploads.extend(uploads);
+            if walk.rules.ended
+                || batch.versions.len() + batch.uploads.len() >= BATCH
+                || Instant::now() >= end
+            {
+                return Ok(batch);
+            }
+            // Requests share this thread.
+            tokio::task::yield_now().await;
+        }
     }
 }
 
 impl Work for Lifecycle {
     async fn step(&mut self) -> Result<Next, DfsError> {
-        let view = self.operations.parts.consensus.local_view()?;
-        // If a step fails, the walk is gone.
-        let Some(mut walk) = self.walk.take() else { return self.choose(&view) };
-        let command = walk.next_command(&view, &*self.operations.parts)?;
-        let between_walks = query::lifecycle_day_ms(&view)? / WALKS_A_DAY;
-        drop(view);
-        if let Some(command) = command {
-            walk.deleted += propose(&self.operations, Kind::ExpireObjects(command)).await?.count;
-        }
-        if !walk.rules.ended {
-            self.walk = Some(walk);
-            return Ok(Next::Now);
-        }
-        let bucket = walk.rules.bucket;
-        if walk.deleted > 0 {
-            tracing::info!(%bucket, count = walk.deleted, "deleted by the bucket's lifecycle rules");
-        }
+        let day_ms = query::lifecycle_day_ms(&self.operations.parts.consensus.local_view()?)?;
+        self.poll(day_ms)?;
         let now = self.operations.now();
-        let rest = between_walks.max(now.saturating_sub(walk.began).saturating_mul(REST_SHARE));
-        self.seen.insert(bucket, (walk.rules.position, now + rest));
-        Ok(Next::Now)
+        let Some(bucket) = self.schedule.next_turn() else {
+            return Ok(match self.schedule.next_poll.saturating_sub(now) {
+                0 => Next::Now,
+                wait_ms => Next::After(Duration::from_millis(wait_ms)),
+            });
+        };
+        let outcome = self.turn(bucket).await;
+        let seen = *outcome.as_ref().unwrap_or(&TurnOutcome::Failed);
+        self.schedule.end_turn(bucket, seen, self.operations.now(), day_ms);
+        outcome.map(|_| Next::Now)
+    }
+
+    /// The lag grows during a pause too.
+    async fn wind_down(&mut self) -> Result<Next, DfsError> {
+        self.poll(query::lifecycle_day_ms(&self.operations.parts.consensus.local_view()?)?)?;
+        Ok(Next::Idle)
     }
 }
