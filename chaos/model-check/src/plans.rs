@@ -37,7 +37,7 @@ pub fn jobs(view: &Snapshot, configuration: &Configuration) -> Result<Vec<Job>, 
             Activity::Recode => planning.recode(&mut jobs)?,
             Activity::Probe => planning.probe(&mut jobs),
             Activity::Purge => {
-                let due = query::trash_due(&view.rows, u64::MAX, SLOTS)?;
+                let due = query::trash_due(&view.rows, u64::MAX, None, SLOTS)?;
                 jobs.extend(due.iter().map(|trashed| Job::local(Task::Purge, trashed.since)));
             }
             _ => {}

@@ -227,7 +227,7 @@ impl World {
 
     pub fn expire_versions(&mut self) {
         let now = query::clock(&self.kv).unwrap().cluster_ms;
-        let versions = query::expired_versions(&self.kv, now, 256).unwrap();
+        let versions = query::expired_versions(&self.kv, now, &mut None, 256).unwrap();
         if !versions.is_empty() {
             self.ok(CLUSTER, Kind::PurgeVersions(v1::PurgeVersions { versions }));
         }
@@ -280,7 +280,7 @@ impl World {
 
     pub fn purge_trash(&mut self) -> u64 {
         let now = query::clock(&self.kv).unwrap().cluster_ms;
-        let chunks = query::trash_due(&self.kv, now, 256).unwrap();
+        let chunks = query::trash_due(&self.kv, now, None, 256).unwrap();
         if chunks.is_empty() {
             return 0;
         }

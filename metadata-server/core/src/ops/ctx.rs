@@ -98,6 +98,8 @@ pub(crate) struct Ctx<'a> {
     pub ended_shares: v1::EndedShares,
     /// How many rows this command has put into the dropping queue. They are part of the rows' keys.
     pub dropped: u32,
+    /// The last purge fact that this command has forgotten. A scan from the front would read all of them again.
+    pub forgotten_fact: Option<(u64, ChunkKey, u32)>,
     /// For background work: the key of the row that says what this command is doing now. If an inconsistent row
     /// stops it, this row is set aside (`rules/inconsistencies.rs`).
     pub work: Vec<u8>,
@@ -137,6 +139,7 @@ impl<'a> Ctx<'a> {
             deficit_changes: Vec::new(),
             ended_shares: v1::EndedShares::default(),
             dropped: 0,
+            forgotten_fact: None,
             work: Vec::new(),
             tx: Overlay::new(base),
             before: base,

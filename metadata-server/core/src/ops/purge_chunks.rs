@@ -46,9 +46,62 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PurgeChunks) -> OpResult {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
+    use crate::apply::{ENTRY_FORMAT, apply_entry};
+    use crate::kv::{KvError, KvPair, KvRead, Space};
     use crate::testing::{CLUSTER, World, delete};
     use dfs_proto::v1::command::Kind;
+
+    struct ScanCounter<'a>(&'a dyn KvRead, Cell<usize>);
+
+    impl KvRead for ScanCounter<'_> {
+        fn get(&self, space: Space, key: &[u8]) -> Result<Option<bytes::Bytes>, KvError> {
+            self.0.get(space, key)
+        }
+
+        fn scan(&self, space: Space, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<KvPair>, KvError> {
+            self.0.scan(space, from, to, limit).inspect(|found| self.1.set(self.1.get() + found.len()))
+        }
+    }
+
+    /// Applies the command, and returns the rows that its scans read for each thing that it did.
+    fn rows_scanned_for_each(world: &mut World, kind: Kind) -> usize {
+        let principal_id = CLUSTER.to_vec().into();
+        let command = v1::Command { principal_id, kind: Some(kind.clone()), ..Default::default() };
+        let entry = v1::Entry { format: ENTRY_FORMAT, commands: vec![command] };
+        let counter = ScanCounter(&world.kv, Cell::new(0));
+        apply_entry(&counter, world.log_index + 1, &entry).unwrap();
+        let scanned = counter.1.get();
+        scanned / world.ok(CLUSTER, kind).count as usize
+    }
+
+    /// For each item, a command read its queue from the front, and so again over all that it had deleted there.
+    #[test]
+    fn a_batch_of_garbage_reads_its_queues_once() {
+        let (mut world, ann, bucket) = World::with_nodes(&["a", "b"], 2);
+        let mut costs = Vec::new();
+        for chunks in [1..=48, 49..=72] {
+            for chunk in chunks {
+                world.file(ann, &bucket, "a", &[chunk], &["n1", "n2"]);
+                world.ok(ann, delete(&bucket, "a"));
+            }
+            let release = Kind::ReleaseReferences(v1::ReleaseReferences { count: 256 });
+            costs.push(rows_scanned_for_each(&mut world, release));
+            let chunks = query::trash_due(&world.kv, u64::MAX, None, 256).unwrap();
+            let rest = query::trash_due(&world.kv, u64::MAX, chunks.first(), 256).unwrap();
+            assert_eq!(rest, chunks[1..]);
+            costs.push(rows_scanned_for_each(&mut world, Kind::PurgeChunks(v1::PurgeChunks { chunks })));
+            // The floor has passed the facts of the first round, so the purges of the second one forget them.
+            let clock = v1::ClockRow { epoch_floor: world.position(), ..query::clock(&world.kv).unwrap() };
+            let mut writes = crate::kv::WriteSet::default();
+            let key = crate::rows::key_bytes::<crate::rows::meta::Clock>(&crate::rows::meta::Field);
+            writes.put(Space::State, key, crate::rows::encode(&clock));
+            world.kv.apply(writes);
+        }
+        assert!(costs.iter().all(|rows| *rows <= 8), "{costs:?}");
+    }
 
     /// A chunk purged by an order that was made before it was used again would be lost.
     #[test]
@@ -57,7 +110,7 @@ mod tests {
         world.file(ann, &bucket, "a", &[1], &["n1", "n2"]);
         world.ok(ann, delete(&bucket, "a"));
         world.release_all();
-        let late = query::trash_due(&world.kv, 0, 9).unwrap();
+        let late = query::trash_due(&world.kv, 0, None, 9).unwrap();
         assert_eq!(late.len(), 1);
         world.file(ann, &bucket, "a", &[1], &[]);
         let order = Kind::PurgeChunks(v1::PurgeChunks { chunks: late });

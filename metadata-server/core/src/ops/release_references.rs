@@ -31,9 +31,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ReleaseReferences) -> OpResult {
     ctx.require(Operation::Background)?;
     let mut left = (c.count as usize).min(MAX_CHUNKS_PER_BACKGROUND_COMMAND);
     let mut count = 0;
+    // A scan from the front would read all rows that this command has finished again.
+    let mut finished = None;
     while left > 0 {
         ctx.work.clear();
-        let Some((at, row)) = rows::first::<Dropping>(ctx.kv(), &())? else { break };
+        let Some((at, row)) = rows::scan::<Dropping>(ctx.kv(), &(), finished.as_ref(), 1)?.pop() else {
+            break;
+        };
         ctx.work_off::<Dropping>(&at);
         let (used, rest) = match row.kind() {
             v1::DroppingKind::Manifest => release_chunks(ctx, row, left)?,
@@ -50,6 +54,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ReleaseReferences) -> OpResult {
             Some(row) => ctx.put::<Dropping>(&at, &row),
             None => {
                 ctx.delete::<Dropping>(&at);
+                finished = Some(at);
                 lower(&mut ctx.count().dropping, 1);
             }
         }

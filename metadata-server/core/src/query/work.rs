@@ -19,6 +19,7 @@ use crate::rows::requests::RequestsByPosition;
 use crate::rows::trash::Trash;
 use crate::rows::uploads::UploadsByActivity;
 use crate::rows::{self, ChunkKey, Pair};
+use crate::rules::chunks::key_of;
 use crate::rules::roster::Roster;
 
 /// A chunk that lacks copies. Its priority is the number of copies that are left, also counting those on nodes
@@ -104,9 +105,15 @@ pub fn deficit_classes(kv: &dyn KvRead, most: usize) -> Result<DeficitClasses, D
 }
 
 /// Chunks that have been in trash since cluster time `before_ms` or longer, oldest first. PurgeChunks takes
-/// them.
-pub fn trash_due(kv: &dyn KvRead, before_ms: u64, limit: usize) -> Result<Vec<v1::TrashedChunk>, DfsError> {
-    let page = rows::scan::<Trash>(kv, &(), None, limit)?;
+/// them. `after` is one that was due earlier: no chunk enters the trash before it.
+pub fn trash_due(
+    kv: &dyn KvRead,
+    before_ms: u64,
+    after: Option<&v1::TrashedChunk>,
+    limit: usize,
+) -> Result<Vec<v1::TrashedChunk>, DfsError> {
+    let after = after.and_then(|last| Some((last.since, key_of(last.chunk.as_ref()?).ok()?)));
+    let page = rows::scan::<Trash>(kv, &(), after.as_ref(), limit)?;
     Ok(page
         .into_iter()
         .take_while(|(_, row)| row.cluster_ms <= before_ms)
@@ -213,11 +220,22 @@ pub fn expired_uploads(kv: &dyn KvRead, before_ms: u64, limit: usize) -> Result<
 }
 
 /// Versions whose keep time is over at cluster time `now_ms`. PurgeVersions takes them.
-pub fn expired_versions(kv: &dyn KvRead, now_ms: u64, limit: usize) -> Result<Vec<v1::VersionRef>, DfsError> {
-    let page = rows::scan::<Expiries>(kv, &(), None, limit)?;
-    let of =
-        |(_, file, version): (u64, FileId, u64)| v1::VersionRef { file_id: file.to_vec().into(), version };
-    Ok(page.into_iter().map(|(key, ())| key).take_while(|(ms, _, _)| *ms <= now_ms).map(of).collect())
+/// They lie behind `after`, which moves to the last of them: what is deleted later expires later.
+pub fn expired_versions(
+    kv: &dyn KvRead,
+    now_ms: u64,
+    after: &mut Option<(u64, FileId, u64)>,
+    limit: usize,
+) -> Result<Vec<v1::VersionRef>, DfsError> {
+    let mut due = Vec::new();
+    for (key @ (expires_ms, file, version), ()) in rows::scan::<Expiries>(kv, &(), after.as_ref(), limit)? {
+        if expires_ms > now_ms {
+            break;
+        }
+        *after = Some(key);
+        due.push(v1::VersionRef { file_id: file.to_vec().into(), version });
+    }
+    Ok(due)
 }
 
 /// The oldest manifest or file that is being taken apart. None: there is nothing to release.

@@ -107,12 +107,14 @@ pub(crate) fn purge_over(ctx: &mut Ctx<'_>, key: ChunkKey, number: u32) -> Resul
 /// Deletes up to `most` facts that the epoch floor has passed, because it forbids the same epochs.
 pub(crate) fn forget_facts(ctx: &mut Ctx<'_>, most: usize) -> Result<u64, RowError> {
     let mut forgotten = 0;
-    for ((position, key, number), ()) in rows::scan::<PurgedByPosition>(ctx.kv(), &(), None, most)? {
+    let oldest = rows::scan::<PurgedByPosition>(ctx.kv(), &(), ctx.forgotten_fact.as_ref(), most)?;
+    for ((position, key, number), ()) in oldest {
         if position > ctx.clock.epoch_floor {
             break;
         }
         ctx.delete::<PurgedByPosition>(&(position, key, number));
         ctx.delete::<Purged>(&(key, number));
+        ctx.forgotten_fact = Some((position, key, number));
         forgotten += 1;
     }
     Ok(forgotten)

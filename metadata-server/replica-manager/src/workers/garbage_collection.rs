@@ -9,7 +9,7 @@ use background_work::{Next, Work};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-use dfs_types::{DfsError, UploadId};
+use dfs_types::{DfsError, FileId, UploadId};
 use metadata_core::query;
 
 use crate::{ReplicaManager, Timing};
@@ -17,23 +17,40 @@ use crate::{ReplicaManager, Timing};
 const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
 /// Purges chunks that have been unreferenced for the trash period.
-pub async fn purge_trash(manager: &ReplicaManager, timing: Timing) -> Result<Next, DfsError> {
-    let view = manager.view()?;
-    if query::open_recovery(&view)?.is_some() {
-        return Ok(timing.pause());
+///
+/// Like [`VersionPurger`], it goes on behind the last batch that apply took whole. A scan from the front of the queue would pass
+/// over the database's tombstone of each row that was purged, and get slower the more there is to do.
+pub struct TrashPurger {
+    manager: Arc<ReplicaManager>,
+    after: Option<v1::TrashedChunk>,
+}
+
+impl TrashPurger {
+    pub fn new(manager: Arc<ReplicaManager>) -> Self {
+        Self { manager, after: None }
     }
-    let Some(before) = query::clock(&view)?.cluster_ms.checked_sub(timing.trash_period_ms) else {
-        return Ok(timing.pause());
-    };
-    let mut chunks = query::trash_due(&view, before, BATCH)?;
-    let held_from = query::trash_held_from(&view, query::clock(&view)?.cluster_ms)?;
-    chunks.retain(|trashed| trashed.since < held_from);
-    if chunks.is_empty() {
-        return Ok(timing.pause());
+}
+
+impl Work for TrashPurger {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let (view, timing) = (self.manager.view()?, self.manager.timing);
+        if query::open_recovery(&view)?.is_some() {
+            return Ok(timing.pause());
+        }
+        let Some(before) = query::clock(&view)?.cluster_ms.checked_sub(timing.trash_period_ms) else {
+            return Ok(timing.pause());
+        };
+        let mut chunks = query::trash_due(&view, before, self.after.as_ref(), BATCH)?;
+        let held_from = query::trash_held_from(&view, query::clock(&view)?.cluster_ms)?;
+        chunks.retain(|trashed| trashed.since < held_from);
+        let Some(last) = chunks.last().cloned() else { return Ok(timing.pause()) };
+        drop(view);
+        let proposed = chunks.len() as u64;
+        if self.manager.propose(Kind::PurgeChunks(v1::PurgeChunks { chunks })).await?.count == proposed {
+            self.after = Some(last);
+        }
+        Ok(Next::Now)
     }
-    drop(view);
-    manager.propose(Kind::PurgeChunks(v1::PurgeChunks { chunks })).await?;
-    Ok(Next::Now)
 }
 
 /// Releases references of manifests that no version has any more.
@@ -96,19 +113,37 @@ impl Work for EndedUploads {
 }
 
 /// Drops versions whose keep time is over, and the oldest of those for which a quota has no room.
-pub async fn purge_versions(manager: &ReplicaManager, timing: Timing) -> Result<Next, DfsError> {
-    let view = manager.view()?;
-    let now = query::clock(&view)?.cluster_ms;
-    let mut versions = query::expired_versions(&view, now, BATCH)?;
-    if versions.is_empty() {
-        versions = query::versions_without_room(&view)?;
+pub struct VersionPurger {
+    manager: Arc<ReplicaManager>,
+    after: Option<(u64, FileId, u64)>,
+}
+
+impl VersionPurger {
+    pub fn new(manager: Arc<ReplicaManager>) -> Self {
+        Self { manager, after: None }
     }
-    if versions.is_empty() {
-        return Ok(timing.pause());
+}
+
+impl Work for VersionPurger {
+    async fn step(&mut self) -> Result<Next, DfsError> {
+        let (view, timing) = (self.manager.view()?, self.manager.timing);
+        let mut after = self.after;
+        let mut versions =
+            query::expired_versions(&view, query::clock(&view)?.cluster_ms, &mut after, BATCH)?;
+        if versions.is_empty() {
+            versions = query::versions_without_room(&view)?;
+        }
+        if versions.is_empty() {
+            return Ok(timing.pause());
+        }
+        drop(view);
+        let proposed = versions.len() as u64;
+        let result = self.manager.propose(Kind::PurgeVersions(v1::PurgeVersions { versions })).await?;
+        if result.count == proposed {
+            self.after = after;
+        }
+        Ok(timing.again_if(result.count > 0))
     }
-    drop(view);
-    let result = manager.propose(Kind::PurgeVersions(v1::PurgeVersions { versions })).await?;
-    Ok(timing.again_if(result.count > 0))
 }
 
 /// Each step is a write on every member, so the floor follows in steps of this part of its lag: by default a minute.

@@ -79,10 +79,10 @@ impl ReplicaManager {
         start!("recheck", recheck::Recheck::new(manager(), timing));
         start!("liveness", stateless!(liveness::step));
         start!("faults", stateless!(repair::settle_faults));
-        start!("trash", stateless!(garbage_collection::purge_trash));
+        start!("trash", garbage_collection::TrashPurger::new(manager()));
         start!("release", stateless!(garbage_collection::release_references));
         start!("uploads", stateless!(garbage_collection::end_uploads));
-        start!("versions", stateless!(garbage_collection::purge_versions));
+        start!("versions", garbage_collection::VersionPurger::new(manager()));
         start!("floor", stateless!(garbage_collection::raise_floor));
     }
 

@@ -4,7 +4,7 @@
 //! A ticket from a diverged state is not: it can name a chunk that files need. So a ticket leaves only when a majority of the
 //! members has it too.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,30 +15,38 @@ use dfs_types::DfsError;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 use futures::{StreamExt as _, stream};
 use metadata_core::query::{self, PendingPurge};
-use metadata_core::rows::key_bytes;
 use metadata_core::rows::purged::PendingPurges;
+use metadata_core::rows::{ChunkKey, key_bytes};
 
 use crate::{ReplicaManager, StateCheck, Timing};
 
 const DELETE_LIMIT: Duration = Duration::from_secs(10);
 const NODES_AT_ONCE: usize = 16;
+const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
 pub struct Tickets {
     manager: Arc<ReplicaManager>,
     timing: Timing,
     term: u64,
+    /// By incarnation, where the batch of the last step ended. Batches go round the chunk ids: if each began at the front,
+    /// it would pass over ever more tombstones of settled tickets.
+    cursors: BTreeMap<u32, ChunkKey>,
 }
 
 impl Tickets {
     pub fn new(manager: Arc<ReplicaManager>, timing: Timing, term: u64) -> Self {
-        Self { manager, timing, term }
+        Self { manager, timing, term, cursors: BTreeMap::new() }
     }
 
     /// The next tickets for an incarnation. Every member hashes its own rows of them, and a majority must then have the state
     /// hash of this one. Apply checks each purge against the member's own rows, so that majority has decided the same.
     async fn confirmed_batch(&self, number: u32) -> Result<Vec<PendingPurge>, DfsError> {
         let view = self.manager.view()?;
-        let batch = query::pending_purges(&view, number, None, MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
+        let mut after = self.cursors.get(&number).copied();
+        let mut batch = query::pending_purges(&view, number, after, BATCH)?;
+        if batch.is_empty() && after.take().is_some() {
+            batch = query::pending_purges(&view, number, None, BATCH)?;
+        }
         drop(view);
         if batch.is_empty() {
             return Ok(batch);
@@ -55,20 +63,20 @@ impl Tickets {
         // The tickets are read again, because only this view is confirmed.
         let view = self.manager.log.confirmed_view().await?;
         let hashed: BTreeSet<_> = batch.into_iter().map(|purge| purge.chunk).collect();
-        let mut batch = query::pending_purges(&view, number, None, MAX_CHUNKS_PER_BACKGROUND_COMMAND)?;
+        let mut batch = query::pending_purges(&view, number, after, BATCH)?;
         batch.retain(|purge| hashed.contains(&purge.chunk));
         Ok(batch)
     }
 
-    /// Delivers one batch to one node. Answers how many tickets are done.
-    async fn deliver(&self, row: v1::NodeRow) -> Result<u64, DfsError> {
+    /// Delivers one batch to one node. Returns the last ticket of the batch, if any ticket is done.
+    async fn deliver(&self, row: v1::NodeRow) -> Result<Option<ChunkKey>, DfsError> {
         let at = self.manager.node_at(row)?;
         if !at.alive || self.manager.ahead.contains(&at.node) {
-            return Ok(0);
+            return Ok(None);
         }
         let pending = self.confirmed_batch(at.row.incarnation_number).await?;
         if pending.is_empty() {
-            return Ok(0);
+            return Ok(None);
         }
         let tickets = pending
             .iter()
@@ -98,11 +106,10 @@ impl Tickets {
             })
             .collect();
         if done.is_empty() {
-            return Ok(0);
+            return Ok(None);
         }
-        let settled = done.len() as u64;
         self.manager.propose(Kind::PurgeDone(v1::PurgeDone { done })).await?;
-        Ok(settled)
+        Ok(pending.last().map(|purge| purge.chunk))
     }
 }
 
@@ -112,15 +119,17 @@ impl Work for Tickets {
         let this = &*self;
         let deliveries =
             nodes.into_iter().filter(|found| found.incarnation.purges > 0).map(|found| async move {
-                let node = found.row.node_id.clone();
+                let (node, number) = (found.row.node_id.clone(), found.row.incarnation_number);
                 // One node's trouble must not hold up the others' deletes.
-                this.deliver(found.row).await.unwrap_or_else(|error| {
+                let last = this.deliver(found.row).await.unwrap_or_else(|error| {
                     tracing::info!(node, code = %error.code, %error, "tickets not delivered");
-                    0
-                })
+                    None
+                });
+                Some((number, last?))
             });
         let deliveries = deliveries.collect::<Vec<_>>();
-        let settled: Vec<u64> = stream::iter(deliveries).buffer_unordered(NODES_AT_ONCE).collect().await;
-        Ok(self.timing.again_if(settled.iter().any(|count| *count > 0)))
+        let settled: Vec<_> = stream::iter(deliveries).buffer_unordered(NODES_AT_ONCE).collect().await;
+        self.cursors = settled.into_iter().flatten().collect();
+        Ok(self.timing.again_if(!self.cursors.is_empty()))
     }
 }
