@@ -3,20 +3,29 @@
 use std::process::ExitCode;
 
 use dfs_types::DfsError;
-use server_kit::{ProgramSignals, systemd};
+use server_kit::{ProgramSignals, Resources, sizing, systemd};
 
+use crate::memory::MemoryPlan;
 use crate::server::Server;
 use crate::settings::Settings;
 
-/// Other freed memory that glibc keeps: so many MiB in each of so many arenas. All of it fits into what a gateway has beside the
-/// content of its requests.
+/// Other freed memory that glibc keeps: so many MiB in each of at least so many arenas. All of it fits into what a gateway has
+/// beside the content of its requests.
 const KEPT_MIB: u8 = 15;
-const KEPT_POOLS: u8 = 2;
+const MIN_ARENAS: u8 = 2;
 
 /// Does what the command line says.
 pub fn run() -> ExitCode {
-    dfs_client::keep_freed_memory(KEPT_MIB, Some(KEPT_POOLS));
     server_kit::program::run(serve)
+}
+
+pub(crate) fn size_process(settings: &Settings) {
+    let machine = Resources::detect();
+    // The start reports a wrong setting.
+    let memory_bytes = MemoryPlan::new(settings.memory_bytes, machine).unwrap_or(MemoryPlan::LEAST).total;
+    let arenas = sizing::arenas(Resources { memory_bytes, ..machine }, MIN_ARENAS);
+    dfs_client::keep_freed_memory(KEPT_MIB, Some(arenas));
+    transport::buffers::allow_large_buffers_for(arenas.into());
 }
 
 async fn serve(settings: Settings, signals: ProgramSignals) -> Result<(), DfsError> {

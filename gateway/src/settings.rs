@@ -346,6 +346,10 @@ impl ServerSettings for Settings {
         self.basics.logs("gateway", self.id.as_deref())
     }
 
+    fn size_process(&self) {
+        crate::program::size_process(self);
+    }
+
     fn check(&self) -> Result<(), DfsError> {
         let setup = self.setup()?;
         setup.ipfs.denylist.as_deref().map(Denylist::load).transpose()?;
