@@ -26,6 +26,7 @@ const PAUSABLE = {
   ],
   recode: ["Erasure-codes and decodes chunks", "No chunk is erasure-coded or decoded in the background."],
   lifecycle: ["Applies lifecycle rules", "Lifecycle rules delete nothing."],
+  "name-index": ["Indexes the names from before an upgrade", "Lists of older buckets still read their deleted names."],
   notifications: ["Calls webhooks", "No webhook is called. Changes wait until they expire."],
   versions: ["Expires old versions and deleted files", "Old versions and deleted files stay beyond their retention."],
   trash: ["Collects unreferenced chunks", "Unreferenced chunks stay, and take space."],
