@@ -26,7 +26,8 @@ pub fn run() -> ExitCode {
 }
 
 pub(crate) fn size_process(sizing: Sizing) {
-    chunk_format::buffers::keep_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
+    admission::pool_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
+    chunk_format::buffers::set_source(admission::take_buffer);
     admission::keep_freed_memory(KEPT_MIB, Some(sizing.busy_cores()));
     transport::buffers::allow_large_buffers_for(sizing.busy_cores().into());
 }

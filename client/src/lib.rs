@@ -73,7 +73,6 @@ pub use calls::{
     EndedLinks, FolderLinks, LEASE_RENEWAL, Lease, LockMode, MovedFolder, NewLink, QuotaOf, RenamedPrefix,
     StillPublished,
 };
-pub use chunk_format::buffers::keep_buffers;
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;
@@ -97,3 +96,10 @@ pub use watch::Watcher;
 
 /// The result of every method of the SDK.
 pub type Result<T> = std::result::Result<T, DfsError>;
+
+/// Lets this process pool up to so many bytes of chunk buffers, those in use included. Without a call, none are pooled. A thread
+/// gives buffers back to the system when they were not used for 10 to 20 seconds.
+pub fn keep_buffers(bytes: usize) {
+    admission::pool_buffers(bytes);
+    chunk_format::buffers::set_source(admission::take_buffer);
+}
