@@ -51,6 +51,7 @@ pub struct Gateway {
     pub client: Client,
     /// For content that comes in, of all callers together.
     pub incoming: content::upload_memory::UploadMemory,
+    pub md5: content::md5::workers::Md5Workers,
     /// Places for requests that go to the cluster before anybody has proved whose they are.
     pub unproven: Arc<Semaphore>,
     pub behaviour: Arc<Behaviour>,

@@ -39,6 +39,7 @@ use self::ports::{Edge, S3Port, observed};
 pub use self::proxies::TrustedProxies;
 use self::requests::Requests;
 use crate::console::{self, ConsoleOptions, ConsoleSite, OtherPorts};
+use crate::content::md5::workers::Md5Workers;
 use crate::content::upload_memory::UploadMemory;
 use crate::memory::MemoryPlan;
 use crate::publishing::Publisher;
@@ -139,6 +140,7 @@ impl Server {
         let gateway = Gateway {
             client: reader,
             incoming: uploads.clone(),
+            md5: Md5Workers::new(setup.memory.md5_backlog, admission::Resources::detect().cores),
             unproven: Arc::new(Semaphore::new(MAX_UNPROVEN_REQUESTS)),
             behaviour: Arc::new(setup.behaviour),
             cors: Remembered::default(),

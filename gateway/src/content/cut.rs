@@ -11,7 +11,7 @@
 //! The number of chunks is limited. A body that has sent too many short ones must queue, and is refused if that takes too long.
 //!
 //! Content is hashed piece by piece as it comes in, while it is in the processor's cache. That includes the hash of each chunk,
-//! from which its key follows.
+//! from which its key follows. Only MD5 is left to other threads ([`Md5Workers`]).
 
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::claims::Claims;
-use super::digests::{Digests, Found, PIECE_BYTES, Wanted};
+use super::digests::{Digests, Found, Wanted};
+use super::md5::workers::{BodyMd5, Md5Workers, PIECE_BYTES};
 use super::upload_memory::{Allotment, UploadMemory};
 use crate::fault::Fault;
 use crate::signed::Incoming;
@@ -106,7 +107,9 @@ pub struct Cutter {
     size: u64,
     /// So many bytes of the chunk that is being filled are in the hashes.
     hashed: usize,
+    /// All but MD5.
     digests: Digests,
+    md5: Option<BodyMd5>,
     /// The hash of all content is wanted, and begins with that of the chunk that is being filled: one pass gives both. Later
     /// chunks need a pass of their own, because BLAKE3 mixes the offset into each block.
     begins_content: bool,
@@ -136,16 +139,14 @@ impl Cutter {
         claims: &Claims,
         short_chunks: u32,
         md5_bytes: u64,
+        md5_workers: &Md5Workers,
     ) -> Result<Self, Fault> {
         let length = incoming.length();
         if length.is_some_and(|length| length > MAX_BODY_BYTES) {
             return Err(Fault::TooLarge(MAX_BODY_BYTES));
         }
         let md5_bytes = if claims.md5.is_some() { u64::MAX } else { md5_bytes };
-        let wanted = Wanted {
-            md5: length.is_none_or(|length| length <= md5_bytes),
-            checksum: claims.checksum.as_ref().map(Checksum::kind),
-        };
+        let wanted = Wanted { md5: false, checksum: claims.checksum.as_ref().map(Checksum::kind) };
         let now = Instant::now();
         Ok(Self {
             arrivals: arrivals(incoming),
@@ -155,6 +156,7 @@ impl Cutter {
             size: 0,
             hashed: 0,
             digests: Digests::new(wanted),
+            md5: length.is_none_or(|length| length <= md5_bytes).then(|| md5_workers.begin()),
             begins_content: true,
             md5_bytes,
             own: Memory::new(GATEWAY_FREE_BYTES),
@@ -208,7 +210,7 @@ impl Cutter {
             let check_at = hold.map_or_else(|| Instant::now() + patience, |hold: Hold| hold.check_at);
             hold = Some(Hold { memory, check_at });
         }
-        self.hash(chunk.bytes());
+        self.hash(chunk.bytes()).await;
         let (mut plain, hasher) = chunk.finish();
         if std::mem::take(&mut self.begins_content) {
             self.digests.continue_content(hasher);
@@ -278,7 +280,7 @@ impl Cutter {
             chunk.extend(&self.rest.split_to(taken));
             let bytes = chunk.bytes();
             // BLAKE3 is much faster with whole pieces than with the lengths that happen to come.
-            self.hash(&bytes[..bytes.len() - bytes.len() % PIECE_BYTES]);
+            self.hash(&bytes[..bytes.len() - bytes.len() % PIECE_BYTES]).await;
             if bytes.len() as u64 == size {
                 return Ok(true);
             }
@@ -315,9 +317,12 @@ impl Cutter {
     }
 
     /// `beginning` is the first part of the chunk. Hashes those of its bytes that were not hashed yet.
-    fn hash(&mut self, beginning: &[u8]) {
+    async fn hash(&mut self, beginning: &[u8]) {
         if self.size + beginning.len() as u64 > self.md5_bytes {
-            self.digests.forget_md5();
+            self.md5 = None;
+        }
+        if let Some(md5) = &mut self.md5 {
+            md5.update(&beginning[self.hashed..]).await;
         }
         self.digests.update(&beginning[self.hashed..]);
         self.hashed = beginning.len();
@@ -327,8 +332,11 @@ impl Cutter {
     ///
     /// # Errors
     /// As [`Claims::check`].
-    pub fn finish(self, claims: &Claims) -> Result<Found, Fault> {
-        let found = self.digests.finish();
+    pub async fn finish(self, claims: &Claims) -> Result<Found, Fault> {
+        let mut found = self.digests.finish();
+        if let Some(md5) = self.md5 {
+            found.md5 = Some(md5.finish().await);
+        }
         claims.check(&found, self.ended.as_deref().ok_or(Fault::Incomplete)?)?;
         Ok(found)
     }

@@ -4,10 +4,11 @@ use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256};
 use crc_fast::CrcAlgorithm;
 use dfs_client::v1::Checksum;
 use dfs_client::v1::checksum::Kind;
-use md5_simd::Md5;
+
+use super::md5::Md5;
 
 /// So much goes into all hashes while it is in the processor's cache.
-pub const PIECE_BYTES: usize = 64 * 1024;
+const PIECE_BYTES: usize = 64 * 1024;
 
 /// What is to be computed.
 #[derive(Clone, Copy, Default, Debug)]
@@ -50,7 +51,7 @@ impl Digests {
             Kind::Unspecified => None,
         };
         let checksum = wanted.checksum.and_then(|kind| Some((kind, running(kind)?)));
-        Self { content: None, md5: wanted.md5.then(Md5::new), checksum }
+        Self { content: None, md5: wanted.md5.then(Md5::default), checksum }
     }
 
     pub fn update(&mut self, bytes: &[u8]) {
@@ -76,11 +77,6 @@ impl Digests {
         self.content = Some(Box::new(so_far));
     }
 
-    /// Stops computing the MD5 hash, which takes more time than everything else.
-    pub fn forget_md5(&mut self) {
-        self.md5 = None;
-    }
-
     pub fn finish(self) -> Found {
         let checksum = self.checksum.map(|(kind, running)| {
             let value = match running {
@@ -90,7 +86,7 @@ impl Digests {
             Checksum { kind: kind.into(), value: value.into() }
         });
         let content = self.content.map(|content| content.finalize().into());
-        Found { content, md5: self.md5.map(Md5::finalize), checksum }
+        Found { content, md5: self.md5.map(Md5::finish), checksum }
     }
 }
 
@@ -98,33 +94,6 @@ impl Digests {
 mod tests {
     use super::*;
     use dfs_types::ids::hex;
-
-    /// Every length of the padding, cut at every offset within a block, and content of several pieces.
-    #[test]
-    fn md5_agrees_with_a_second_implementation() {
-        let mut content = vec![0; 3 * PIECE_BYTES + 7];
-        blake3::Hasher::new().finalize_xof().fill(&mut content);
-        let short = (0..200usize).flat_map(|length| (0..=length.min(65)).map(move |cut| (length, cut)));
-        for (length, cut) in short.chain([(content.len(), 1), (content.len(), PIECE_BYTES)]) {
-            let mut digests = Digests::new(Wanted { md5: true, checksum: None });
-            digests.update(&content[..cut]);
-            digests.update(&content[cut..length]);
-            let expected: [u8; 16] = <md5::Md5 as md5::Digest>::digest(&content[..length]).into();
-            assert_eq!(digests.finish().md5, Some(expected), "{length} bytes, cut at {cut}");
-        }
-    }
-
-    /// The assembly loads words straight from the content, wherever that begins.
-    #[test]
-    fn md5_agrees_at_every_alignment() {
-        let ones = [0xff; 300];
-        for start in 0..64 {
-            let expected: [u8; 16] = <md5::Md5 as md5::Digest>::digest(&ones[start..]).into();
-            let mut hasher = Md5::new();
-            hasher.update(&ones[start..]);
-            assert_eq!(hasher.finalize(), expected, "from {start}");
-        }
-    }
 
     /// The well-known values for "123456789".
     #[test]

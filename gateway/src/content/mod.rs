@@ -5,6 +5,7 @@
 //! - [`conditions`]: whether a request is to be done at all.
 //! - [`claims`]: what a caller says that the content is. [`digests`]: the hashes that tell whether it is. [`checksums`]: their
 //!   names, and those that are kept with a file.
+//! - [`md5`]: the hash of ETags, which has threads of its own.
 //! - [`headers`]: which headers are kept with a file.
 
 pub mod checksums;
@@ -12,6 +13,7 @@ pub mod claims;
 pub mod conditions;
 pub mod cut;
 pub mod digests;
+pub mod md5;
 pub mod ranges;
 pub mod read;
 pub mod store;

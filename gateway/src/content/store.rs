@@ -60,7 +60,8 @@ pub async fn put(
     // A caller who may not write here, or has no room left, is refused before the content is sent. Short content that is on its
     // way anyhow is read first, which saves calls.
     let read_first = if incoming.awaits_continue() { MAX_INLINE_BYTES as u64 } else { Writer::SHORT_BYTES };
-    let mut body = Cutter::new(&gateway.incoming, user, incoming, claims, SHORT_CHUNKS, md5_bytes)?;
+    let mut body =
+        Cutter::new(&gateway.incoming, user, incoming, claims, SHORT_CHUNKS, md5_bytes, &gateway.md5)?;
     // Inline content is sealed by the metadata service, with the cluster's keys alone.
     let mut writer = if length > read_first || claims.customer_key.is_some() {
         let (client, path) = (client.clone(), path.to_owned());
@@ -79,7 +80,7 @@ pub async fn put(
     };
     pour(&mut body, claims, &mut writer).await?;
     let size = body.size();
-    let found = finish(body, claims)?;
+    let found = finish(body, claims).await?;
     let done = writer.commit_in_full(found.content, &describe(&found, options)).await?;
     Ok(stored(size, found, done))
 }
@@ -93,7 +94,7 @@ async fn put_small(
     claims: &Claims,
     options: PutOptions,
 ) -> Result<Stored, Fault> {
-    let found = finish(body, claims)?;
+    let found = finish(body, claims).await?;
     let size = all.plain.bytes().len() as u64;
     let done =
         client.put_small(&path.parse()?, all.plain.into_bytes().freeze(), &describe(&found, options)).await?;
@@ -115,13 +116,21 @@ pub async fn put_part(
 ) -> Result<Stored, Fault> {
     let length = incoming.length().unwrap_or(0);
     let md5_bytes = gateway.behaviour.md5_bytes;
-    let mut body = Cutter::new(&gateway.incoming, user, incoming, claims, SHORT_CHUNKS_OF_PART, md5_bytes)?;
+    let mut body = Cutter::new(
+        &gateway.incoming,
+        user,
+        incoming,
+        claims,
+        SHORT_CHUNKS_OF_PART,
+        md5_bytes,
+        &gateway.md5,
+    )?;
     body.skip_content_hash(claims);
     let (client, path) = (client.clone(), path.to_owned());
     let mut writer = begun(async move { client.write_part(&path, part.upload, length).await }).await?;
     pour(&mut body, claims, &mut writer).await?;
     let size = body.size();
-    let found = finish(body, claims)?;
+    let found = finish(body, claims).await?;
     writer.keep_as_part(part.number, etag(&found), found.checksum.clone()).await?;
     telemetry::came_in(size);
     Ok(Stored {
@@ -165,8 +174,8 @@ async fn pour(body: &mut Cutter, claims: &Claims, writer: &mut Writer) -> Result
 }
 
 /// Compares the body with the claims. Under a customer's key, the ETag is no hash of the plaintext, as in S3.
-fn finish(body: Cutter, claims: &Claims) -> Result<Found, Fault> {
-    let found = body.finish(claims)?;
+async fn finish(body: Cutter, claims: &Claims) -> Result<Found, Fault> {
+    let found = body.finish(claims).await?;
     Ok(match &claims.customer_key {
         Some(key) => Found { content: found.content.map(|hash| key.blinded(&hash)), md5: None, ..found },
         None => found,

@@ -27,8 +27,12 @@ fn announced(length: usize, sent: usize) -> Incoming {
     Incoming::plain(&headers, Body::from_stream(begun.chain(rest))).unwrap()
 }
 
+fn workers() -> Md5Workers {
+    Md5Workers::new(MIB, 2)
+}
+
 fn cutter(shared: &UploadMemory, incoming: Incoming, short_chunks: u32) -> Cutter {
-    Cutter::new(shared, ANN, incoming, &Claims::default(), short_chunks, 0).unwrap()
+    Cutter::new(shared, ANN, incoming, &Claims::default(), short_chunks, 0, &workers()).unwrap()
 }
 
 /// Takes all memory, as users who hold nothing else.
@@ -89,13 +93,15 @@ async fn a_body_of_known_length_takes_only_the_memory_that_it_needs() {
 #[tokio::test(start_paused = true)]
 async fn stalled_bodies_delay_neither_other_users_nor_small_objects() {
     let shared = UploadMemory::new(64 * MIB);
-    let stalled = |_| Cutter::new(&shared, GREEDY, announced(9 * K * K, 40 * K), &Claims::default(), 9, 0);
+    let stalled =
+        |_| Cutter::new(&shared, GREEDY, announced(9 * K * K, 40 * K), &Claims::default(), 9, 0, &workers());
     let mut cutters: Vec<_> = (0..100).map(stalled).map(Result::unwrap).collect();
     let mut waiting: Vec<_> = cutters.iter_mut().map(|cutter| Box::pin(cutter.next())).collect();
     assert!(waiting.iter_mut().all(|next| next.now_or_never().is_none()));
     let begun = Instant::now();
     let large = lengths(cutter(&shared, announced(9 * K * K, 9 * K * K), 9)).await;
-    let small = Cutter::new(&shared, GREEDY, announced(K * K, K * K), &Claims::default(), 9, 0).unwrap();
+    let small =
+        Cutter::new(&shared, GREEDY, announced(K * K, K * K), &Claims::default(), 9, 0, &workers()).unwrap();
     assert_eq!((large.unwrap(), lengths(small).await.unwrap()), (vec![4096, 4096, 1024], vec![1024]));
     assert_eq!(begun.elapsed(), Duration::ZERO);
 }
@@ -163,13 +169,14 @@ async fn every_byte_is_hashed_once_however_the_body_is_cut() {
         let (shared, claims) = (UploadMemory::new(memory), Claims::default());
         // The last body gets no memory.
         let _all = (piece == 64 * K).then(|| exhaust(&shared));
-        let mut cutter = Cutter::new(&shared, ANN, incoming, &claims, SHORT_CHUNKS, md5_bytes).unwrap();
+        let mut cutter =
+            Cutter::new(&shared, ANN, incoming, &claims, SHORT_CHUNKS, md5_bytes, &workers()).unwrap();
         while !cutter.has_ended() {
             let chunk = cutter.next().await.unwrap();
             assert_eq!(chunk.plain.hash(), *blake3::hash(chunk.plain.bytes()).as_bytes(), "{memory} {piece}");
         }
         let expected = Found { md5: whole.md5.filter(|_| size <= md5_bytes), ..whole.clone() };
-        assert_eq!(cutter.finish(&claims).unwrap(), expected, "{memory} {piece}");
+        assert_eq!(cutter.finish(&claims).await.unwrap(), expected, "{memory} {piece}");
     }
 }
 
@@ -182,10 +189,10 @@ async fn a_part_has_a_content_hash_unless_it_is_sure_of_its_md5() {
         (body(1, K, Duration::ZERO), KIB, (true, true)),
         (body(1, K, Duration::ZERO), KIB - 1, (false, true)),
     ] {
-        let mut cutter = Cutter::new(&shared, ANN, incoming, &claims, 9, md5_bytes).unwrap();
+        let mut cutter = Cutter::new(&shared, ANN, incoming, &claims, 9, md5_bytes, &workers()).unwrap();
         cutter.skip_content_hash(&claims);
         assert_eq!(cutter.next().await.unwrap().plain.hash(), *blake3::hash(&[7; K]).as_bytes());
-        let found = cutter.finish(&claims).unwrap();
+        let found = cutter.finish(&claims).await.unwrap();
         assert_eq!((found.md5.is_some(), found.content.is_some()), expected, "{md5_bytes}");
     }
 }
