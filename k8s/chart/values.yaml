@@ -125,6 +125,8 @@ gateway:
   trustedProxies: []
   # With which share links begin. Default: https:// and ingress.hosts.web.
   webUrl: ""
+  # A gateway takes an eighth of its limit, and at least 512Mi. To use more of a higher limit, set DFS_MEMORY_BYTES in settings to
+  # 256Mi less than the limit.
   resources:
     requests: { cpu: 500m, memory: 256Mi }
     limits: { memory: 768Mi }

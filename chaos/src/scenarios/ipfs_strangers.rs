@@ -30,7 +30,8 @@ const LEVELS: usize = 40;
 
 fn run(_: &Context) -> Result<()> {
     let python = needs::file(&["/usr/bin/python3", "/usr/local/bin/python3"], "python3")?;
-    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).chunk_servers(1).gateways(1))?;
+    let options = ClusterOptions::default().set("DFS_MEMORY_BYTES", GATEWAY_MEMORY_BYTES);
+    let cluster = Cluster::start(&options.metadata(1).chunk_servers(1).gateways(1))?;
     cluster.dfsctl(["bucket", "create", "open"])?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let cid = runtime.block_on(publish_endless(&cluster))?;

@@ -373,6 +373,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::SYNC_ROLLBACK,
     serve::IP_FAMILIES,
     serve::EXPIRY,
+    serve::BUSY_GATEWAY,
     serve::CSI_PROVISIONER,
     serve::BENCH_CLUSTER,
     serve::EMPTIED_BUCKET,

@@ -164,6 +164,18 @@ pub const BENCH_CLUSTER: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const BUSY_GATEWAY: Scenario = Scenario {
+    name: "busy-gateway",
+    about: "64 puts at once make the same chunks as each alone, also from slow clients. Paused readers cost another get no disk \
+            reads, and 1,000 stalled connections fit into the least memory_bytes and raise its finding.",
+    run: |_| {
+        let full = std::env::var("CHAOS_FULL").unwrap_or_default();
+        run_script_with("busy_gateway.py", &[("CHAOS_FULL", full)])
+    },
+    weight: crate::scenario::Weight::Alone,
+    ..Scenario::DEFAULT
+};
+
 fn run_with_clock(script: &str) -> Result<()> {
     needs::file(clock::LIBRARY, "libfaketime")?;
     run_script(script)

@@ -44,7 +44,8 @@ const SERVED: Duration = Duration::from_secs(25);
 const SOON: Duration = Duration::from_secs(20);
 
 fn slow_clients(context: &Context) -> Result<()> {
-    let cluster = Cluster::start(&ClusterOptions::default().metadata(1).chunk_servers(1).gateways(1))?;
+    let options = ClusterOptions::default().set("DFS_MEMORY_BYTES", GATEWAY_MEMORY_BYTES);
+    let cluster = Cluster::start(&options.metadata(1).chunk_servers(1).gateways(1))?;
     for bucket in ["slow", "bench"] {
         cluster.dfsctl(["bucket", "create", bucket, "--copies", "1"])?;
     }
