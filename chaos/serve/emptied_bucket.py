@@ -57,7 +57,7 @@ def in_one_request():
     # Each page of the purge is an entry of the log.
     last = until("the purge", lambda: log_index(now := status()) > log_index(before) + 8 and now, pause=0)
     os.kill(leader, signal.SIGKILL)
-    print(f"the leader died {log_index(last) - log_index(before)} entries later, {last['trash_chunks']} chunks released")
+    print(f"killed {log_index(last) - log_index(before)} entries later, with {last['trash_chunks']} chunks released")
 
     until("a new leader", lambda: status().get("term", 0) > before["term"])
     deletes = dfsctl(f"--output json audit search --operation Delete --since {began}").stdout.splitlines()
