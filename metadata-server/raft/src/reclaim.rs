@@ -1,5 +1,6 @@
 //! Gives the space of deleted rows and small files back to the disk: the sooner, the less is free, and never with more
 //! temporary space than there is. `kv/tombstones.rs` and `kv/deleted_content.rs` say how. `retention.rs` does it for the log.
+//! It also walks the tombstones of deleted names ahead of lists (`kv/name_scans.rs`).
 //!
 //! Owner: [`run`], one task per member. It keeps nothing, so it goes on after a restart.
 
@@ -41,7 +42,12 @@ pub(super) async fn run(log: LogStore, state: Arc<StateStore>, space: Arc<Space>
 impl Reclaimer {
     /// Each step is a task of its own, so that a member that stops waits for one step at most.
     async fn pass(&self) -> io::Result<()> {
-        if !self.blocking(Self::look).await? || self.damage.is_found() {
+        let is_short = self.blocking(Self::look).await?;
+        if self.damage.is_found() {
+            return Ok(());
+        }
+        self.blocking(|this| this.state.db().probe_deleted_names().map_err(io::Error::other)).await?;
+        if !is_short {
             return Ok(());
         }
         for keys in [KeySpace::Inline, KeySpace::State] {

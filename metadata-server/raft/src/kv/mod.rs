@@ -4,9 +4,13 @@
 mod crash_tests;
 mod damage;
 mod deleted_content;
+mod empty_ranges;
 mod fronts;
 mod headroom;
 mod hot_rows;
+#[cfg(test)]
+mod name_scan_tests;
+mod name_scans;
 mod new_ids;
 mod node_writes;
 mod options;

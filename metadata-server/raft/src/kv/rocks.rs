@@ -25,9 +25,11 @@ use server_kit::write_stalls::WriteStalls;
 
 use super::damage::{Damage, is_damage};
 use super::deleted_content::{DeletedContent, Relocation};
+use super::empty_ranges::RangeReader;
 use super::fronts::{Fronts, Moment};
 use super::headroom::{Headroom, buffered_bytes};
 use super::hot_rows::HotRows;
+use super::name_scans::{self, NameScans, Scanned};
 use super::new_ids::{Gap, NewIds};
 use super::node_writes::NodeWrites;
 use super::options::{StoreOptions, blob_file_bytes, state_families, state_options};
@@ -53,6 +55,7 @@ pub struct StateDb {
     db: DB,
     fronts: Fronts,
     hot_rows: HotRows,
+    name_scans: NameScans,
     node_writes: NodeWrites,
     chunk_journal: ChunkJournal,
     /// None: a measurement does without.
@@ -123,6 +126,7 @@ impl StateDb {
             db,
             fronts: Fronts::default(),
             hot_rows: HotRows::default(),
+            name_scans: NameScans::default(),
             node_writes: NodeWrites::default(),
             chunk_journal: ChunkJournal::default(),
             new_ids: Some(NewIds::default()),
@@ -245,6 +249,7 @@ impl StateDb {
         self.chunk_journal.record(writes);
         let _writing = self.fronts.writing(writes);
         let writing_hot = self.hot_rows.writing(writes);
+        let _writing_names = self.name_scans.writing(writes);
         let _writing_nodes = self.node_writes.writing(writes);
         let _writing_new = self.new_ids.as_ref().map(|new_ids| new_ids.writing(writes));
         let mut options = WriteOptions::default();
@@ -272,6 +277,37 @@ impl StateDb {
         let found = if start < to { rows(start)? } else { Vec::new() };
         self.fronts.found(moment, from, to, found.first().map(|(key, _)| key.as_ref()));
         Ok(found)
+    }
+
+    /// Scans heads or the name index. `iterator` reads the state of `reader`.
+    fn scan_names<'a>(
+        &self,
+        reader: &RangeReader,
+        range: (&[u8], &[u8], usize),
+        iterator: impl Fn(ReadOptions) -> RawIterator<'a>,
+    ) -> Result<Vec<KvPair>, KvError> {
+        name_scans::scan(reader, range, &|from, to, limit, most_skipped| {
+            let mut options = bounded(to);
+            // For RocksDB, 0 is no limit.
+            options.set_max_skippable_internal_keys(most_skipped.unwrap_or(0));
+            let mut iterator = iterator(options);
+            let rows = take_rows(&mut iterator, from, limit);
+            match iterator.status() {
+                Ok(()) => Ok(Scanned { rows, gave_up: false }),
+                Err(error) if error.kind() == ErrorKind::Incomplete && most_skipped.is_some() => {
+                    Ok(Scanned { rows, gave_up: true })
+                }
+                Err(error) => Err(self.failed(error)),
+            }
+        })
+    }
+
+    /// Walks the tombstones of the names that were deleted lately, so that no list has to. Blocks.
+    pub(crate) fn probe_deleted_names(&self) -> Result<(), KvError> {
+        for key in self.name_scans.take_samples() {
+            self.scan(Space::State, &key, &successor(&key[..1]), 1)?;
+        }
+        Ok(())
     }
 
     /// The keys of the rows before and behind `key`, which has none, among those that begin with `beginning`. Where
@@ -422,11 +458,15 @@ fn bounded(to: &[u8]) -> ReadOptions {
     options
 }
 
-fn collect(
-    mut rows: rocksdb::DBRawIteratorWithThreadMode<'_, DB>,
-    from: &[u8],
-    limit: usize,
-) -> Result<Vec<KvPair>, rocksdb::Error> {
+type RawIterator<'a> = rocksdb::DBRawIteratorWithThreadMode<'a, DB>;
+
+fn collect(mut rows: RawIterator<'_>, from: &[u8], limit: usize) -> Result<Vec<KvPair>, rocksdb::Error> {
+    let out = take_rows(&mut rows, from, limit);
+    rows.status().map(|()| out)
+}
+
+/// The status of `rows` says afterwards whether it has ended early.
+fn take_rows(rows: &mut RawIterator<'_>, from: &[u8], limit: usize) -> Vec<KvPair> {
     let mut out = Vec::with_capacity(limit.min(256));
     let mut buffer = BytesMut::new();
     rows.seek(from);
@@ -445,8 +485,7 @@ fn collect(
             rows.next();
         }
     }
-    rows.status()?;
-    Ok(out)
+    out
 }
 
 /// Reads the newest state. This is for applying commands, and nothing else writes.
@@ -471,6 +510,10 @@ impl KvRead for StateDb {
             collect(rows, from, limit).map_err(|error| self.failed(error))
         };
         match space {
+            Space::State if name_scans::is_of_names(from, to) => {
+                let iterator = |options| self.db.raw_iterator_cf_opt(self.cf(family(space)), options);
+                self.scan_names(&self.name_scans.reader(), (from, to, limit), iterator)
+            }
             Space::State => self.hot_rows.scan(None, (from, to, limit), |limit| {
                 self.scan_at(&self.fronts.present(), from, to, |start| rows(start, limit))
             }),
@@ -497,6 +540,7 @@ struct Pinned {
     generation: u64,
     /// Of [`NodeWrites`].
     node_generation: Option<u64>,
+    range_reader: RangeReader,
     position: Position,
 }
 
@@ -507,6 +551,7 @@ impl StateView {
         position: impl FnOnce(&dyn Fn(&[u8]) -> Result<Option<Vec<u8>>, KvError>) -> Result<Position, KvError>,
     ) -> Result<Self, KvError> {
         let (generation, nodes_before) = (db.hot_rows.generation(), db.node_writes.generation());
+        let range_reader = db.name_scans.reader();
         let database: *const DB = &db.db;
         // SAFETY: the snapshot borrows the database inside `db`. An Arc's content never moves, the
         // Arc is kept beside the snapshot for as long as it lives, and is declared after it, so it
@@ -515,7 +560,8 @@ impl StateView {
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
-        let inner = Arc::new(Pinned { snapshot, db, moment, generation, node_generation, position });
+        let inner =
+            Arc::new(Pinned { snapshot, db, moment, generation, node_generation, range_reader, position });
         Ok(Self { inner, mask: None })
     }
 
@@ -565,6 +611,11 @@ impl KvRead for StateView {
             collect(rows, from, limit).map_err(|error| inner.db.failed(error))
         };
         match space {
+            Space::State if name_scans::is_of_names(from, to) => {
+                let iterator =
+                    |options| inner.snapshot.raw_iterator_cf_opt(inner.db.cf(family(space)), options);
+                inner.db.scan_names(&inner.range_reader, (from, to, limit), iterator)
+            }
             Space::State => {
                 let read = |limit| inner.db.scan_at(&inner.moment, from, to, |start| rows(start, limit));
                 inner.db.hot_rows.scan(Some(inner.generation), (from, to, limit), read)
