@@ -16,6 +16,7 @@ use crate::rows::heads::Heads;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rows::master_key::DeletedKeys;
 use crate::rows::meta::Field;
+use crate::rows::name_index::{LiveNames, MarkedNames};
 use crate::rows::parts::Multiparts;
 use crate::rows::published::PublicationsByKey;
 use crate::rows::websites::Websites;
@@ -106,7 +107,10 @@ fn check_trash(
     bucket: &v1::BucketRow,
 ) -> Result<(), Fault> {
     let feed = feed::load(ctx, id)?;
-    let why = match usage::stored_versions(ctx, id)? {
+    // Files are not deleted on the word of one counter.
+    let has_listed_name = rows::first::<LiveNames>(ctx.kv(), &id)?.is_some()
+        || rows::first::<MarkedNames>(ctx.kv(), &id)?.is_some();
+    let why = match usage::stored_versions(ctx, id)?.map(|count| count.max(has_listed_name.into())) {
         None => "has deleted files, and its usage is still being counted: purge them first",
         Some(1..) => "still has files, past versions or delete markers",
         Some(0) if !ctx.authorize(AccessRequest::PurgeTrash(bucket))?.is_allowed() => {

@@ -4,14 +4,17 @@ use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_proto::v1::{PolicyTest, Versioning};
-use dfs_types::{ErrorCode, FileId, PrincipalId};
+use dfs_types::{BucketId, ErrorCode, FileId, PrincipalId};
 
 use super::policy_tests::{only_if, policy, statement};
+use crate::apply::{ENTRY_FORMAT, apply_entry};
 use crate::authz::policies::SECURE_TRANSPORT;
 use crate::authz::{AccessRequest, Action, Actions, EVERYONE, ScopeRequest, TicketScope, authorize};
 use crate::query;
 use crate::rows;
+use crate::rows::dropping::Dropping;
 use crate::rows::heads::Heads;
+use crate::rows::usage::BucketUsage;
 use crate::rules::features::{RELEASE_0_11, RELEASE_0_12};
 use crate::testing::*;
 
@@ -86,6 +89,36 @@ fn the_name_and_the_key_go_at_once_and_the_rows_in_bounded_steps() {
             (0, 0, 0)
         );
     }
+}
+
+#[test]
+fn a_purge_holds_up_no_other_work() {
+    let mut case = Trashed::new();
+    let other = case.run(bucket("other", 1, KEEP_MS)).created_id;
+    case.run(put_inline(&other, "x", b"two"));
+    case.run(delete(&other, "x"));
+    case.run(with_trash());
+    case.run(drop_bucket_with_trash("other"));
+    let first = |case: &Trashed| rows::first::<Dropping>(&case.world.kv, &()).unwrap().unwrap().1.id;
+    assert_eq!(first(&case), case.photos);
+    case.release(1);
+    assert_eq!(first(&case), other);
+    case.world.release_all();
+    assert_eq!((case.names(), case.world.counters().dropping), (0, 0));
+}
+
+#[test]
+fn a_file_refuses_also_if_the_usage_of_its_bucket_is_lost() {
+    let mut case = Trashed::new();
+    case.run(put_inline(&case.photos.clone(), "z", b"live"));
+    case.world.plant::<BucketUsage>(&BucketId::from_slice(&case.photos).unwrap(), None);
+    // Not through the world, which checks the invariants.
+    let principal_id = case.ann.to_vec().into();
+    let command = v1::Command { principal_id, kind: Some(with_trash()), ..Default::default() };
+    let entry = v1::Entry { format: ENTRY_FORMAT, commands: vec![command] };
+    let applied = apply_entry(&case.world.kv, case.world.log_index + 1, &entry).unwrap();
+    let refusal = applied.results[0].error.clone().expect("the bucket has a file");
+    assert!(refusal.message.contains("still has files"), "{refusal:?}");
 }
 
 #[test]

@@ -20,7 +20,7 @@ use crate::rules::chunks::{drop_reference, settle};
 use crate::rules::features::RELEASE_0_2;
 use crate::rules::forms::{self, Check};
 use crate::rules::manifests::page_target;
-use crate::rules::versions::{drop_version, file_of};
+use crate::rules::versions::{drop_version, file_of, queue};
 use crate::rules::{lower, published, published_data, uploads};
 
 pub(super) fn check(c: &v1::ReleaseReferences) -> Check {
@@ -51,11 +51,15 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::ReleaseReferences) -> OpResult {
             }
         };
         match rest {
-            Some(row) => ctx.put::<Dropping>(&at, &row),
-            None => {
+            Some(row) if row.kind() != v1::DroppingKind::Trash => ctx.put::<Dropping>(&at, &row),
+            rest => {
                 ctx.delete::<Dropping>(&at);
                 finished = Some(at);
                 lower(&mut ctx.count().dropping, 1);
+                // A trash can take hours, so it takes turns with all other work, also with the release of its own chunks.
+                if let Some(trash) = rest {
+                    queue(ctx, trash);
+                }
             }
         }
         // A finished row counts as one even if nothing was left in it, or the loop would not end.
