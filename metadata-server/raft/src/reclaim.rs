@@ -30,6 +30,12 @@ pub(super) async fn run(log: LogStore, state: Arc<StateStore>, space: Arc<Space>
         if let Err(error) = reclaimer.pass().await {
             tracing::warn!(%error, "cannot free the space of deleted metadata");
         }
+        let probe = |this: &Reclaimer| this.state.db().probe_deleted_names().map_err(io::Error::other);
+        if !reclaimer.damage.is_found()
+            && let Err(error) = reclaimer.blocking(probe).await
+        {
+            tracing::warn!(%error, "cannot scan the tombstones of deleted names");
+        }
         let spare = reclaimer.space.room().as_ref().map(spare);
         tokio::select! {
             () = until_next_look(&reclaimer.log, &reclaimer.state, spare) => {}
@@ -42,12 +48,7 @@ pub(super) async fn run(log: LogStore, state: Arc<StateStore>, space: Arc<Space>
 impl Reclaimer {
     /// Each step is a task of its own, so that a member that stops waits for one step at most.
     async fn pass(&self) -> io::Result<()> {
-        let is_short = self.blocking(Self::look).await?;
-        if self.damage.is_found() {
-            return Ok(());
-        }
-        self.blocking(|this| this.state.db().probe_deleted_names().map_err(io::Error::other)).await?;
-        if !is_short {
+        if !self.blocking(Self::look).await? || self.damage.is_found() {
             return Ok(());
         }
         for keys in [KeySpace::Inline, KeySpace::State] {

@@ -7,13 +7,13 @@
 //! A walk over a million tombstones outlasts many writes. So their keys are journaled for as long as an older reader lives,
 //! and are cut out of what that reader has found empty.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Beyond this, the half of the ranges that was used longest ago is evicted.
 const MOST_RANGE_BYTES: usize = 8 << 20;
-/// Beyond this, the oldest readers can add no range.
+/// Beyond this, the journal is trimmed. If its readers need most of it, it is dropped, and they can add no range.
 const MOST_JOURNAL_BYTES: usize = 8 << 20;
 /// What an entry takes beside its keys, about.
 const ENTRY_BYTES: usize = 96;
@@ -34,8 +34,8 @@ struct Cache {
     uses: u64,
     /// How many readers each generation has.
     readers: BTreeMap<u64, usize>,
-    /// The keys that the generations after `journal_since` have put.
-    journal: VecDeque<(u64, Vec<u8>)>,
+    /// The keys that the generations after `journal_since` have put, each with the last of these.
+    journal: BTreeMap<Vec<u8>, u64>,
     journal_since: u64,
     journal_bytes: usize,
 }
@@ -59,6 +59,8 @@ pub(super) enum Stretch {
 pub(super) struct RangeReader {
     ranges: EmptyRanges,
     generation: u64,
+    /// The newest generation that its snapshot can have. None: it reads without a snapshot.
+    newest: Option<u64>,
 }
 
 /// A write is under way until this is dropped.
@@ -74,7 +76,7 @@ impl EmptyRanges {
         let mut cache = self.lock();
         let generation = cache.written;
         *cache.readers.entry(generation).or_default() += 1;
-        RangeReader { ranges: self.clone(), generation }
+        RangeReader { ranges: self.clone(), generation, newest: None }
     }
 
     /// To be called before each write of such rows, also if it only deletes. The result is held until they are written.
@@ -84,8 +86,9 @@ impl EmptyRanges {
         let generation = cache.begun;
         for key in puts {
             cache.cut(key);
-            cache.journal_bytes += key.len() + ENTRY_BYTES;
-            cache.journal.push_back((generation, key.to_vec()));
+            if cache.journal.insert(key.to_vec(), generation).is_none() {
+                cache.journal_bytes += key.len() + ENTRY_BYTES;
+            }
         }
         cache.evict();
         Writing(self)
@@ -96,18 +99,18 @@ impl Drop for Writing<'_> {
     fn drop(&mut self) {
         let mut cache = self.0.lock();
         cache.written = cache.begun;
-        let oldest = cache.oldest_reader();
-        while let Some((generation, bytes)) = cache.journal.front().map(|(at, key)| (*at, key.len()))
-            && (generation <= oldest || cache.journal_bytes > MOST_JOURNAL_BYTES)
-        {
-            cache.journal.pop_front();
-            cache.journal_since = generation;
-            cache.journal_bytes -= bytes + ENTRY_BYTES;
-        }
+        cache.trim_journal();
     }
 }
 
 impl RangeReader {
+    /// To be called once its snapshot is made. Later writes then do not keep it from using the ranges that it finds.
+    pub fn pinned(mut self) -> Self {
+        let newest = self.ranges.lock().begun;
+        self.newest = Some(newest);
+        self
+    }
+
     pub fn stretch(&self, from: &[u8]) -> Stretch {
         let mut cache = self.ranges.lock();
         let Some(start) = cache.covering(from).map(<[u8]>::to_vec) else {
@@ -142,12 +145,12 @@ impl RangeReader {
         let next = cache.ranges.range::<[u8], _>((Excluded(from), Unbounded)).next();
         let end = next.map_or(to, |(start, _)| to.min(start)).to_vec();
         cache.uses += 1;
-        // The reader's state may be of any generation that has begun, and rows may have been deleted until then.
-        let range = EmptyRange { end, since: cache.begun, last_use: cache.uses };
+        // Rows may have been deleted up to the newest generation that the reader can have seen.
+        let range = EmptyRange { end, since: self.newest.unwrap_or(cache.begun), last_use: cache.uses };
         cache.insert(from.to_vec(), range);
         let journal = std::mem::take(&mut cache.journal);
-        let later = journal.iter().rev().take_while(|(generation, _)| *generation > self.generation);
-        later.filter(|(_, key)| (from..to).contains(&&key[..])).for_each(|(_, key)| cache.cut(key));
+        let puts = journal.range::<[u8], _>((Included(from), Excluded(to)));
+        puts.filter(|(_, generation)| **generation > self.generation).for_each(|(key, _)| cache.cut(key));
         cache.journal = journal;
         cache.evict();
     }
@@ -168,6 +171,18 @@ impl Cache {
     /// No reader of an older generation lives, or can be made.
     fn oldest_reader(&self) -> u64 {
         self.readers.first_key_value().map_or(self.written, |(generation, _)| *generation)
+    }
+
+    fn trim_journal(&mut self) {
+        let oldest = self.oldest_reader();
+        if oldest < self.written && self.journal_bytes <= MOST_JOURNAL_BYTES {
+            return;
+        }
+        self.journal.retain(|_, generation| *generation > oldest);
+        self.journal_bytes = self.journal.keys().map(|key| key.len() + ENTRY_BYTES).sum();
+        if self.journal_bytes > MOST_JOURNAL_BYTES / 2 {
+            (self.journal, self.journal_bytes, self.journal_since) = (BTreeMap::new(), 0, self.written);
+        }
     }
 
     /// The first key of the range that has this one.
@@ -240,6 +255,16 @@ mod tests {
         assert_eq!(reader.stretch(b"c"), Stretch::UnknownUntil(Some(b"c\0".to_vec())));
         assert_eq!(reader.stretch(b"d"), empty_until(b"f"));
         assert_eq!(reader.stretch(b"g"), empty_until(b"z"));
+    }
+
+    /// One list scans many times, and walked the same tombstones each time if anything was written meanwhile.
+    #[test]
+    fn a_view_uses_the_range_that_it_has_found() {
+        let ranges = EmptyRanges::default();
+        let view = ranges.reader().pinned();
+        put(&ranges, b"0");
+        view.found_empty(b"a", b"z");
+        assert_eq!(view.stretch(b"a"), empty_until(b"z"));
     }
 
     #[test]

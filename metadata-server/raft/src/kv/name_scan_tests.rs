@@ -75,6 +75,19 @@ fn a_run_of_tombstones_is_walked_once() {
     }
 }
 
+/// Each name cuts the known range. The scan gave up anew at each of them.
+#[test]
+fn names_that_come_and_go_in_a_known_range_cost_one_step_each() {
+    let names = Names::new(Kind::Head);
+    names.write(0..100, false);
+    names.first(1);
+    names.write(100..2_100, true);
+    names.write(100..2_100, false);
+    let (found, skipped) = names.first(1);
+    assert!(found.is_empty() && skipped < 5_000, "{skipped} keys were skipped");
+    assert!(names.first(1).1 < 100);
+}
+
 #[test]
 fn the_first_list_does_not_walk_what_was_probed_in_the_background() {
     const NAMES: u32 = 32_000;

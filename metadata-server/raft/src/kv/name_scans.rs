@@ -104,14 +104,15 @@ pub(super) fn scan(
     while rows.len() < limit && *at < *to {
         let found = match reader.stretch(&at) {
             Stretch::EmptyUntil(end) => {
-                (at, gave_up) = (end, false);
+                at = end;
                 continue;
             }
             Stretch::UnknownUntil(end) if gave_up => {
                 let end = end.as_deref().map_or(to, |end| end.min(to));
                 let first = read(&at, end, 1, None)?.rows;
                 reader.found_empty(&at, first.first().map_or(end, |(key, _)| key));
-                (at, gave_up) = (end.to_vec(), false);
+                // Until a row is found, the run goes on. Names that were put into it and deleted again leave many small gaps.
+                (at, gave_up) = (end.to_vec(), first.is_empty());
                 first
             }
             Stretch::UnknownUntil(_) => {

@@ -558,6 +558,7 @@ impl StateView {
         // is dropped after it. The 'static borrow never leaves `Pinned`: methods give out copies.
         #[allow(unsafe_code)]
         let (snapshot, moment) = db.fronts.pinned(|| unsafe { (*database).snapshot() });
+        let range_reader = range_reader.pinned();
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
         let inner =
