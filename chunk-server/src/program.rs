@@ -3,6 +3,8 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use admission::pages::{discard, use_huge_pages, use_small_pages};
+use chunk_format::buffers::{self, PageAdvice};
 use dfs_types::limits::DEFAULT_RESERVE_BYTES;
 use dfs_types::{DfsError, ErrorCode, OsEntropy};
 use server_kit::{PinnedDir, ProgramSignals, systemd};
@@ -15,7 +17,7 @@ use crate::store::flat::{FlatSettings, FlatStore};
 use crate::store::segment::{SegmentStore, Settings as StoreSettings};
 use crate::store::{StoreError, StoreKind};
 
-/// The buffer pool, for chunks that are encoded and their parity. These count in the memory for erasure coding.
+/// The buffer pool, for reads from the disk, and for chunks that are encoded and their parity. All of these count in other limits.
 const POOLED_BYTES: u64 = 48 << 20;
 /// What each malloc arena keeps of the memory that is freed.
 const KEPT_MIB: u8 = 16;
@@ -26,8 +28,8 @@ pub fn run() -> ExitCode {
 }
 
 pub(crate) fn size_process(sizing: Sizing) {
-    admission::pool_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
-    chunk_format::buffers::set_source(admission::take_buffer);
+    buffers::keep_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
+    buffers::manage_pages(PageAdvice { use_huge_pages, use_small_pages, discard });
     admission::keep_freed_memory(KEPT_MIB, Some(sizing.busy_cores()));
     transport::buffers::allow_large_buffers_for(sizing.busy_cores().into());
 }

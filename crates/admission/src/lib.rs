@@ -2,21 +2,19 @@
 //! `OVERVIEW.md` beside this crate says which mechanism fits where. The values stand beside the code that they protect.
 
 mod allocator;
-mod buffer_pool;
 mod byte_budget;
 mod concurrency_limiter;
 mod dynamic_threshold;
 mod fair_limiter;
 mod fair_shares;
 mod network;
-mod pages;
+pub mod pages;
 mod permit;
 mod rate_limit;
 mod resources;
 mod wildcard;
 
 pub use allocator::keep_freed_memory;
-pub use buffer_pool::{pool_buffers, take_buffer};
 pub use byte_budget::{ByteBudget, EvenShare};
 pub use concurrency_limiter::ConcurrencyLimiter;
 pub use dynamic_threshold::DynamicThreshold;

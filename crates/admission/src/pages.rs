@@ -2,8 +2,6 @@
 
 use std::mem::MaybeUninit;
 
-/// The size of a transparent huge page where pages have 4 KiB.
-pub(crate) const HUGE_PAGE_BYTES: usize = 2 << 20;
 /// A multiple of the page size on x86-64 and arm64.
 const PAGE_BYTES: usize = 64 << 10;
 
@@ -13,25 +11,25 @@ enum Advice {
     Discard,
 }
 
-/// Asks for huge pages, as far as whole ones fit. One fault then replaces 512.
-pub(crate) fn use_huge_pages(memory: &mut [MaybeUninit<u8>]) {
-    advise(aligned(memory, HUGE_PAGE_BYTES), Advice::HugePages);
+/// Asks for transparent huge pages. One fault then replaces 512.
+pub fn use_huge_pages(memory: &mut [MaybeUninit<u8>]) {
+    advise(aligned(memory), Advice::HugePages);
 }
 
 /// Undoes [`use_huge_pages`], which would otherwise apply to all that the allocator later puts there.
-pub(crate) fn use_small_pages(memory: &mut [MaybeUninit<u8>]) {
-    advise(aligned(memory, PAGE_BYTES), Advice::SmallPages);
+pub fn use_small_pages(memory: &mut [MaybeUninit<u8>]) {
+    advise(aligned(memory), Advice::SmallPages);
 }
 
 /// Gives the pages back to the system. The memory stays usable.
-pub(crate) fn discard(memory: &mut [MaybeUninit<u8>]) {
-    advise(aligned(memory, PAGE_BYTES), Advice::Discard);
+pub fn discard(memory: &mut [MaybeUninit<u8>]) {
+    advise(aligned(memory), Advice::Discard);
 }
 
-/// The longest part that begins and ends at multiples of `unit`.
-fn aligned(memory: &mut [MaybeUninit<u8>], unit: usize) -> &mut [MaybeUninit<u8>] {
-    let start = (memory.as_ptr().addr().wrapping_neg() % unit).min(memory.len());
-    let length = (memory.len() - start) / unit * unit;
+/// The whole pages within `memory`.
+fn aligned(memory: &mut [MaybeUninit<u8>]) -> &mut [MaybeUninit<u8>] {
+    let start = (memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES).min(memory.len());
+    let length = (memory.len() - start) / PAGE_BYTES * PAGE_BYTES;
     &mut memory[start..start + length]
 }
 
@@ -64,7 +62,7 @@ mod tests {
         for (start, length) in [(0, 0), (1, 5), (1, PAGE_BYTES), (9, 2 * PAGE_BYTES), (0, 3 * PAGE_BYTES)] {
             let buffer = &mut memory[start..start + length];
             let outer = buffer.as_ptr_range();
-            let pages = aligned(buffer, PAGE_BYTES);
+            let pages = aligned(buffer);
             assert!(outer.start <= pages.as_ptr() && pages.as_ptr_range().end <= outer.end);
             assert!(pages.is_empty() || pages.as_ptr().addr().is_multiple_of(PAGE_BYTES));
             assert!(pages.len().is_multiple_of(PAGE_BYTES) && pages.len() + 2 * PAGE_BYTES > length);

@@ -3,7 +3,7 @@
 //!
 //! The crate is pure: it turns bytes into bytes, and has no I/O, no clock and no async code. Randomness is passed in. Integers
 //! are big-endian, and every format begins with a version. docs/reference/formats.md describes the formats, with test vectors.
-//! Its only state is the [source of its buffers](buffers), which changes no result.
+//! Its only state is the [buffer pool](buffers), which changes no result.
 
 mod aead;
 pub mod buffers;

@@ -105,7 +105,10 @@ fn step<const STEP: usize>([a, b, c, d]: State, block: &Block, constants: &[u32;
         2 => early.wrapping_add(b ^ (c ^ d)),
         _ => early.wrapping_add(c ^ (b | !d)),
     };
-    [d, b.wrapping_add(sum.rotate_left(S[STEP])), b, c]
+    // The quick build would make a call of `rotate_left`.
+    #[allow(clippy::manual_rotate)]
+    let rotated = (sum << S[STEP]) | (sum >> (32 - S[STEP]));
+    [d, b.wrapping_add(rotated), b, c]
 }
 
 #[inline(always)]

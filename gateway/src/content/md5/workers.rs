@@ -80,7 +80,7 @@ impl Md5Workers {
 
     async fn submit(&self, body: &Arc<Body>, bytes: &[u8]) {
         let permits = [acquire(&body.backlog, 1).await, acquire(&self.0.backlog, 1).await];
-        let mut copy = admission::take_buffer(bytes.len());
+        let mut copy = chunk_format::buffers::take(bytes.len());
         copy.extend_from_slice(bytes);
         let piece = Piece { bytes: copy.freeze(), _permits: permits };
         if lock(&self.0.queue).push(body, piece, self.0.max_workers) {
