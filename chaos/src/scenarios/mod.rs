@@ -374,6 +374,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::IP_FAMILIES,
     serve::EXPIRY,
     serve::BUSY_GATEWAY,
+    serve::BUSY_NODES,
     serve::CSI_PROVISIONER,
     serve::BENCH_CLUSTER,
     serve::EMPTIED_BUCKET,

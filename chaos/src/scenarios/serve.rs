@@ -164,6 +164,18 @@ pub const BENCH_CLUSTER: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const BUSY_NODES: Scenario = Scenario {
+    name: "busy-nodes",
+    about: "Gateways with much memory send a burst of large puts and gets to chunk servers with the least. Nothing is refused, and \
+            no replica or shard is left to repair. serve divides the machine's memory among its chunk servers.",
+    run: |_| {
+        let full = std::env::var("CHAOS_FULL").unwrap_or_default();
+        run_script_with("busy_nodes.py", &[("CHAOS_FULL", full)])
+    },
+    weight: crate::scenario::Weight::Alone,
+    ..Scenario::DEFAULT
+};
+
 pub const BUSY_GATEWAY: Scenario = Scenario {
     name: "busy-gateway",
     about: "64 puts at once make the same chunks as each alone, also from slow clients. Paused readers cost another get no disk \
