@@ -121,6 +121,12 @@ def damaged_identity_of_the_only_disk():
     ledger.put()
     until("the founding to be noted", Path("sole/FOUNDING").exists)
     server.stop()
+    # As an older release leaves the disk.
+    for spare in Path("sole").glob("*.copy"):
+        spare.unlink()
+    server = serve("sole")
+    until("spare copies", lambda: len(list(Path("sole").glob("*.copy"))) == 2)
+    server.stop()
     whole = {file: file.read_bytes() for file in (Path("sole/IDENTITY"), Path("sole/FOUNDING"))}
     for file, content in whole.items():
         file.write_bytes(b"!" + content[1:])

@@ -300,6 +300,9 @@ impl Heartbeats {
             };
             self.membership.pool.run(join).await?;
             self.joined = Some(cluster);
+        } else {
+            // This keeps the identity and its spare copy whole.
+            self.notes.write("the identity was not checked", move |dir| dir.join(cluster)).await;
         }
         if let Some(founding) = founding {
             self.note_founding(founding).await;
