@@ -30,12 +30,17 @@ const DAILY: Duration = Duration::from_secs(86_400);
 
 /// After a failure.
 const RETRY: Duration = Duration::from_secs(60);
+/// The same for a run that verifies, which reads the whole backup.
+const VERIFY_RETRY: Duration = Duration::from_secs(3_600);
+/// How long a stop waits for a run that verifies, before the last backup takes its place.
+const VERIFY_AT_STOP: Duration = Duration::from_secs(1);
 
 /// The latest backup.
 pub(super) struct BackupRun {
     began: Instant,
-    /// When the latest run with `--verify` began.
-    verified: Instant,
+    /// The first run after this time has `--verify`.
+    verify_due: Instant,
+    verifies: bool,
     target: u32,
     has_failed: Arc<AtomicBool>,
     task: JoinHandle<()>,
@@ -80,10 +85,14 @@ impl Instance {
             last.task.is_finished() && (last.began.elapsed() >= wait || has_new_target)
         };
         if self.backup.as_ref().is_none_or(is_due) {
-            let last = self.backup.as_ref();
-            let sound = last.filter(|last| last.target == number && !last.has_failed.load(Ordering::Relaxed));
-            let verified = sound.map(|last| last.verified).filter(|verified| verified.elapsed() < DAILY);
-            self.begin_backup(number, period, verified);
+            let verify_due = match self.backup.as_ref().filter(|last| last.target == number) {
+                Some(last) if last.has_failed.load(Ordering::Relaxed) => {
+                    last.verify_due.min(last.began + VERIFY_RETRY)
+                }
+                Some(last) => last.verify_due,
+                None => Instant::now(),
+            };
+            self.begin_backup(number, period, verify_due);
         }
     }
 
@@ -91,17 +100,23 @@ impl Instance {
     pub async fn last_backup(&mut self) {
         let plan = self.backup_plan().filter(|(_, period)| *period != DAILY && self.has_served);
         let Some((number, period)) = plan else { return };
-        if let Some(running) = self.backup.take() {
-            let _ = running.task.await;
+        if let Some(BackupRun { mut task, verifies, .. }) = self.backup.take()
+            && tokio::time::timeout(VERIFY_AT_STOP, &mut task).await.is_err()
+        {
+            if verifies {
+                task.abort();
+            }
+            let _ = task.await;
         }
-        self.begin_backup(number, period, Some(Instant::now()));
+        self.begin_backup(number, period, Instant::now() + DAILY);
         if let Some(last) = self.backup.take() {
             let _ = last.task.await;
         }
     }
 
-    /// `verified`: None if this run is to verify.
-    fn begin_backup(&mut self, number: u32, period: Duration, verified: Option<Instant>) {
+    fn begin_backup(&mut self, number: u32, period: Duration, verify_due: Instant) {
+        let began = Instant::now();
+        let verifies = verify_due <= began;
         let (disk, output) = (&self.disks[&number], self.output);
         // Opened anew, so that a backup which outlives this process does not hold the disk's lock.
         let Some(folder) = File::open(disk.pinned("")).ok().filter(|_| disk.is_in_place()) else { return };
@@ -114,7 +129,7 @@ impl Instance {
         command.stdin(folder).env(pinned_dir::STDIN_VARIABLE, disk.file(""));
         command
             .args(["cluster", "backup", "--name", "serve", "--every", &format!("{}s", period.as_secs())])
-            .args(verified.is_none().then_some("--verify"))
+            .args(verifies.then_some("--verify"))
             .arg(target);
         // Without these it finds no session of a user who has logged in.
         command.env_remove("HOME").env_remove("XDG_STATE_HOME").stdout(Stdio::null()).process_group(0);
@@ -136,9 +151,8 @@ impl Instance {
                 output.warning("the backup of the metadata has failed");
             }
         });
-        let began = Instant::now();
-        self.backup =
-            Some(BackupRun { began, verified: verified.unwrap_or(began), target: number, has_failed, task });
+        let verify_due = if verifies { began + DAILY } else { verify_due };
+        self.backup = Some(BackupRun { began, verify_due, verifies, target: number, has_failed, task });
     }
 }
 

@@ -106,7 +106,7 @@ impl BackupFolder {
         self.path.join(FILES).join(&file.blake3)
     }
 
-    /// The hashes of all files that are there. `verify`: each is read, and removed if it is damaged.
+    /// The hashes of all files that are there. `verify`: each is read, and left out if it is damaged.
     pub fn have(&self, verify: bool) -> Result<Vec<[u8; 32]>, CliError> {
         let folder = self.path.join(FILES);
         let look = || -> io::Result<Vec<[u8; 32]>> {
@@ -119,9 +119,8 @@ impl BackupFolder {
                 };
                 match if verify { hash_of(&entry.path()) } else { Ok(hash) } {
                     Ok(found) if found == hash => have.push(*hash.as_bytes()),
-                    Ok(_) => fs::remove_file(entry.path())?,
-                    // It is fetched again, and stays until then.
-                    Err(_) => {}
+                    // It stays until it is fetched again, because the cluster may turn out not to continue this backup.
+                    _ => {}
                 }
             }
             Ok(have)
@@ -226,7 +225,7 @@ fn is_ours(entry: &io::Result<fs::DirEntry>) -> bool {
         };
         return fs::read_dir(entry.path()).is_ok_and(|mut inside| inside.all(is_own));
     }
-    entry.file_name() == LOCK || entry.file_name() == "lost+found"
+    [LOCK, "backup.json.new", "lost+found"].iter().any(|name| entry.file_name() == *name)
 }
 
 /// Whether a backup gives this name to a file that it has fetched, or has begun to fetch.
@@ -338,6 +337,8 @@ mod tests {
         fs::write(folder.path_of(&a), b"onE").unwrap();
         assert_eq!(folder.have(false).unwrap().len(), 1);
         assert!(folder.have(true).unwrap().is_empty());
+        assert_eq!(fs::read(folder.path_of(&a)).unwrap(), b"onE", "it may be the only copy");
+        fs::write(folder.path_of(&a), b"on").unwrap();
         assert_eq!(BackupFolder::whole(dir.path()).err().unwrap().exit, Exit::Integrity);
         fs::write(dir.path().join(LIST), b"{").unwrap();
         fs::write(spare_of(&dir.path().join(LIST)), b"").unwrap();
