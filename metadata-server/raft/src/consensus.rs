@@ -139,9 +139,9 @@ impl Consensus {
             let why = "a recovery began while the write was under way: check whether it took effect";
             return Err(DfsError::new(ErrorCode::UnknownOutcome, why));
         }
-        if answer.is_ok() && !self.inner.local.greeter.rollback_guard.is_clear() {
+        if answer.is_ok() && !self.inner.local.greeter.rollback_guard.may_acknowledge() {
             // It may have found no write in its log before this one got there, and then gives its data up.
-            let why = "this member found that its disk went back in time while the write was under way: check whether it took effect";
+            let why = "this member found that the cluster goes on without it while the write was under way: check whether it took effect";
             return Err(DfsError::new(ErrorCode::UnknownOutcome, why));
         }
         if answer.as_ref().is_err_and(|error| error.code == ErrorCode::Inconsistent) {

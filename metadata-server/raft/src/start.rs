@@ -145,6 +145,7 @@ fn greeter(
             log: log.clone(),
             progress: state.progress(),
             lost: lost.clone(),
+            is_fenced: Arc::default(),
             evidence: Evidence::open(&settings.data_dir, identity.raft_id),
             stale_tail: StaleTail::default(),
             was_rolled_back: gave_up_after_rollback(&settings.data_dir),

@@ -57,6 +57,7 @@ impl Greeter {
         let loss = remembered.and_then(|remembered| guard.compare_with(&remembered).err());
         // Release 0.10 does not tell a fence from its memory.
         if let Some(why) = loss.as_ref().filter(|_| hello.fences_caller || hello.lineage.is_none()) {
+            guard.is_fenced.store(true, Ordering::SeqCst);
             if self.outlived_recovery(&hello, remembered.and_then(|fence| fence.committed)).await {
                 return Err(DfsError::new(
                     ErrorCode::Unavailable,

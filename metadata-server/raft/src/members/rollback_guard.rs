@@ -15,7 +15,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
@@ -148,6 +149,8 @@ pub struct RollbackGuard {
     pub stale_tail: StaleTail,
     /// See [`gave_up_after_rollback`].
     pub was_rolled_back: bool,
+    /// Set before a fenced member looks into its log for writes. It stops serving whatever it finds.
+    pub is_fenced: Arc<AtomicBool>,
 }
 
 impl RollbackGuard {
@@ -163,6 +166,12 @@ impl RollbackGuard {
     /// No other member remembers more than this one has.
     pub fn is_clear(&self) -> bool {
         self.lost.borrow().is_none() && self.evidence.went_back().is_none()
+    }
+
+    /// False from before this member looks into its log to decide whether its data may go. Asked after a write is applied, so that look
+    /// sees every acknowledged write.
+    pub fn may_acknowledge(&self) -> bool {
+        !self.is_fenced.load(Ordering::SeqCst) && self.is_clear()
     }
 
     /// # Errors
