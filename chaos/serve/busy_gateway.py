@@ -1,6 +1,6 @@
 """The scenario busy-gateway: what a gateway stores, reads from disks and holds in memory while many clients use it.
 
-With CHAOS_FULL=1, slow clients also queue for the least memory, which takes half a minute.
+With CHAOS_FULL=1, slow clients also queue for the least memory, and 1,000 connections stall. That takes a minute more.
 """
 
 import http.client
@@ -11,7 +11,6 @@ import resource
 import ssl
 import threading
 import time
-import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -68,10 +67,14 @@ class Cluster:
         return response
 
     def disk_reads(self):
-        tls = urllib.request.HTTPSHandler(context=self.tls)
-        opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
-        opener.addheaders = [("Authorization", f"Bearer {(self.folder / 'admin.key').read_text().strip()}")]
-        text = opener.open(f"https://{self.processes['c']['addresses']['http']}/metrics").read().decode()
+        """A chunk server shows its metrics to the certificate of a server."""
+        tls = ssl.create_default_context(cafile=self.folder / "ca.pem")
+        tls.load_cert_chain(self.folder / "n1/cert.pem", self.folder / "n1/key.pem")
+        connection = http.client.HTTPSConnection(self.processes["n"]["addresses"]["api"], context=tls)
+        connection.request("GET", "/metrics")
+        response = connection.getresponse()
+        text = response.read().decode()
+        assert response.status == 200, text
         return sum(map(int, re.findall(r'^fs_chunk_calls_total\S*call="get"\S* (\d+)', text, re.MULTILINE)))
 
     def peak_bytes(self):
@@ -94,7 +97,7 @@ def chunks():
 
 
 def memory_findings():
-    found = dfsctl_json("cluster check", code=None)["findings"]
+    found = dfsctl_json("cluster check", code=None)["warnings"]
     return [finding for finding in found if finding["code"] == "gateway_memory_low"]
 
 
@@ -159,11 +162,11 @@ def main():
     # Without the cache, the disk reads of a get do not depend on the gets before it.
     with cluster("least", DFS_MEMORY_BYTES=str(LEAST_MEMORY), DFS_CACHE_BYTES="0") as busy:
         puts_are_cut_as_alone(busy, None)
-        if os.environ.get("CHAOS_FULL") == "1":
-            puts_are_cut_as_alone(busy, SLOW_BYTES_PER_SECOND)
         busy.put("large", 96 * MIB)
         paused_readers_cost_no_disk_reads(busy)
-        a_thousand_connections_fit(busy)
+        if os.environ.get("CHAOS_FULL") == "1":
+            puts_are_cut_as_alone(busy, SLOW_BYTES_PER_SECOND)
+            a_thousand_connections_fit(busy)
 
 
 if __name__ == "__main__":

@@ -179,7 +179,7 @@ pub const BUSY_NODES: Scenario = Scenario {
 pub const BUSY_GATEWAY: Scenario = Scenario {
     name: "busy-gateway",
     about: "64 puts at once make the same chunks as each alone, also from slow clients. Paused readers cost another get no disk \
-            reads, and 1,000 stalled connections fit into the least memory_bytes and raise its finding.",
+            reads. With CHAOS_FULL, 1,000 stalled connections fit into the least memory_bytes and raise its finding.",
     run: |_| {
         let full = std::env::var("CHAOS_FULL").unwrap_or_default();
         run_script_with("busy_gateway.py", &[("CHAOS_FULL", full)])
