@@ -28,9 +28,12 @@ def assert_nothing_is_left():
 
     def is_purged():
         status = dfsctl_json("cluster status")
-        return (status["files"], status["kept_bytes"], status["chunks"]) == (1, 0, 0)
+        # Garbage collection keeps chunks that no file has for a while.
+        left = status["files"], status["kept_bytes"], status["uploads"], status["chunks"] - status["trash_chunks"]
+        assert left == (1, 0, 0, 0), left
+        return True
 
-    until("the purge of the trash", is_purged)
+    until("the purge of the trash", is_purged, seconds=30, tolerated=AssertionError)
 
 
 def start(rows):
@@ -60,7 +63,8 @@ def a_new_server_is_measured_and_the_table_can_be_posted():
 
 
 def signals_leave_no_object_version_or_trash():
-    for number, rows in ((signal.SIGINT, "mix-20k-4"), (signal.SIGTERM, "put-40k-1-slow2"), (signal.SIGHUP, "put-1k-4")):
+    cases = {signal.SIGINT: "mix-20k-4", signal.SIGTERM: "put-40k-1-slow2", signal.SIGHUP: "put-1k-4"}
+    for number, rows in cases.items():
         process, bucket = start(rows)
         if number == signal.SIGINT:
             s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
@@ -79,6 +83,7 @@ def a_foreign_object_stays_and_is_named():
     process.terminate()
     said = process.stderr.read()
     assert process.wait() == 1 and f"{bucket} was not removed" in said and "rows/foreign" in said, said
+    assert "--force" not in said, said
     assert [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["rows/foreign"]
     s3.delete_object(Bucket=bucket, Key="rows/foreign")
     s3.delete_bucket(Bucket=bucket)
@@ -94,7 +99,7 @@ def what_cannot_work_is_refused_before_anything_is_stored():
 
 def refusals_are_counted_and_the_space_is_kept():
     def fault(operation, number):
-        return {3: "SlowDown", 4: "SlowDown", 7: "InternalError"}.get(number % 10) if operation == "PUT object" else None
+        return operation == "PUT object" and {3: "SlowDown", 4: "SlowDown", 7: "InternalError"}.get(number % 10)
 
     mock = MockS3(fault)
     report = on_mock(mock, "--seconds 600 --space 2M --row put-64k-2,mix-64k-2", 1)
@@ -102,8 +107,7 @@ def refusals_are_counted_and_the_space_is_kept():
     assert puts["slow_downs"] + mix["slow_downs"] == mock.faults["SlowDown"] > 0, report
     assert puts["errors"] + mix["errors"] == mock.faults["InternalError"] > 0, report
     succeeded = sum(count for name, count in mock.requests.items() if name.endswith("object")) - mock.faults.total()
-    # Two lists are those of the clean-up.
-    assert puts["requests"] + mix["requests"] == succeeded + mock.requests["GET bucket"] - 2, (report, mock.requests)
+    assert puts["requests"] + mix["requests"] == succeeded + mock.requests["list of a folder"], (report, mock.requests)
     assert puts["cut_short"] and 1 << 20 < mock.stored_bytes <= 2 << 20, (report, mock.stored_bytes)
     assert report["complete"] and not mock.buckets, report
 
@@ -121,8 +125,16 @@ def wrong_content_and_a_failing_server_end_the_run_and_leave_nothing():
         assert not mock.buckets
 
 
+def a_bucket_in_the_host_name_is_refused():
+    """All paths were objects of that bucket, and stayed there."""
+    mock = MockS3(lambda operation, _: operation == "GET bucket" and "NoSuchKey")
+    on_mock(mock, "--seconds 0.1 --row put-1k-1", 1)
+    assert set(mock.requests) == {"GET bucket"}, mock.requests
+
+
 def a_bucket_that_cannot_be_removed_is_named():
-    mock = MockS3(lambda operation, _: operation == "DELETE bucket" and "AccessDenied")
+    """Any status 404 counted as a removed bucket."""
+    mock = MockS3(lambda operation, _: operation == "DELETE bucket" and "NoSuchKey")
     report = on_mock(mock, "--seconds 0.1 --row put-1k-1", 1)
     assert mock.buckets == {report["left_bucket"]: {}}, report
 
@@ -134,6 +146,7 @@ run_cases(
     what_cannot_work_is_refused_before_anything_is_stored,
     refusals_are_counted_and_the_space_is_kept,
     wrong_content_and_a_failing_server_end_the_run_and_leave_nothing,
+    a_bucket_in_the_host_name_is_refused,
     a_bucket_that_cannot_be_removed_is_named,
 )
 server.stop()

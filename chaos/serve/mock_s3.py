@@ -6,7 +6,7 @@ from collections import Counter
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import parse_qs, urlsplit
 
-STATUS_OF = {"SlowDown": 503, "InternalError": 500, "AccessDenied": 403}
+STATUS_OF = {"SlowDown": 503, "InternalError": 500, "AccessDenied": 403, "NoSuchBucket": 404, "NoSuchKey": 404}
 
 
 class MockS3(ThreadingHTTPServer):
@@ -30,6 +30,8 @@ class MockS3(ThreadingHTTPServer):
         self.requests[operation] += 1
         if fault := self.fault(operation, self.requests[operation]):
             self.faults[fault] += 1
+        if not fault and bucket not in self.buckets and operation != "PUT bucket":
+            fault = "NoSuchBucket"
         if fault in STATUS_OF:
             return STATUS_OF[fault], f"<Error><Code>{fault}</Code></Error>".encode()
         if operation == "PUT bucket":
@@ -47,7 +49,9 @@ class MockS3(ThreadingHTTPServer):
                 return 501, b""
             case "GET bucket":
                 keys = sorted(name for name in objects if name.startswith(query.get("prefix", [""])[0]))
-                return 200, "".join(f"<Contents><Key>{name}</Key></Contents>" for name in keys).encode()
+                self.requests["list of a folder"] += "prefix" in query
+                entries = "".join(f"<Contents><Key>{name}</Key></Contents>" for name in keys)
+                return 200, f"<ListBucketResult>{entries}</ListBucketResult>".encode()
             case "POST bucket":
                 for name in re.findall("<Key>(.*?)</Key>", body.decode()):
                     del objects[name]

@@ -153,7 +153,11 @@ pub(super) async fn run(args: &ClusterBench, context: &Context) -> Result<(), Cl
     }
     let name = &bucket.name;
     error.message = format!("the bucket {name} was not removed: {}", error.message);
-    Err(error.with_hint(format!("`aws s3 rb --force s3://{name}` removes it with all its objects")))
+    let endpoint = format!("{}://{}", if server.has_tls() { "https" } else { "http" }, server.address());
+    let remedy =
+        format!("`aws --endpoint-url {endpoint} s3 rb --force s3://{name}` removes it with all its objects");
+    error.hint.get_or_insert(remedy);
+    Err(error)
 }
 
 fn announcement(args: &ClusterBench, rows: usize, address: &str, bucket: &str) -> String {

@@ -84,9 +84,14 @@ impl Server {
         let needed =
             |name: &str| variable(name).ok_or_else(|| CliError::usage(format!("{origin} has no {name}")));
         let endpoint = needed(ENDPOINT)?;
+        if endpoint.contains('@') {
+            let message =
+                format!("the endpoint has credentials in it: put them into {ACCESS_KEY} and {SECRET_KEY}");
+            return Err(CliError::usage(message));
+        }
         let (scheme, rest) = endpoint.split_once("://").unwrap_or_default();
         let authority = rest.trim_end_matches('/');
-        let parsed = authority.parse::<http::uri::Authority>().ok().filter(|_| !authority.contains('@'));
+        let parsed = authority.parse::<http::uri::Authority>().ok();
         let (Some(parsed), "http" | "https") = (parsed, scheme) else {
             return Err(CliError::usage(format!(
                 "{endpoint:?} is no URL of a server, such as https://HOST:9000"
@@ -344,6 +349,12 @@ impl Connection {
     }
 }
 
+/// The content of the first element with this name.
+pub(super) fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
+    rest.split_once(&format!("</{name}>")).map(|(content, _)| content)
+}
+
 /// The number of keys in a page of a listing, and the token of the next page.
 fn parse_page(xml: &str) -> (usize, Option<String>) {
     let token = xml.split_once("<NextContinuationToken>").and_then(|(_, rest)| rest.split_once('<'));
@@ -362,17 +373,26 @@ pub(super) struct Answer {
 }
 
 impl Answer {
+    /// A proxy's 404 says nothing about the bucket.
+    pub fn is_no_such_bucket(&self) -> bool {
+        element(&String::from_utf8_lossy(&self.text), "Code") == Some("NoSuchBucket")
+    }
+
     /// The length of its body. `SlowDown` becomes the error `overloaded`.
     pub fn succeeded(&self, path: &str) -> Result<u64, CliError> {
         if self.status.is_success() {
             return Ok(self.length);
         }
         let text = String::from_utf8_lossy(&self.text);
-        let message = format!("{path}: the server answers {}: {text}", self.status);
+        // The other elements of an error can have the access key.
+        let code = element(&text, "Code");
+        let said = code.map(|code| format!("{code} {}", element(&text, "Message").unwrap_or_default()));
+        let message =
+            format!("{path}: the server answers {}: {}", self.status, said.as_deref().unwrap_or(&text));
         // The response to a HEAD has no body, and so no code. MinIO's codes are SlowDownRead and SlowDownWrite.
         let is_slow_down = self.status == StatusCode::TOO_MANY_REQUESTS
             || (self.status == StatusCode::SERVICE_UNAVAILABLE
-                && (text.is_empty() || text.contains("<Code>SlowDown")));
+                && (text.is_empty() || code.is_some_and(|code| code.starts_with("SlowDown"))));
         Err(match is_slow_down {
             true => DfsError::new(ErrorCode::Overloaded, message).into(),
             false => CliError::failed(message),

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use dfs_types::{ErrorCode, percent};
 use http::{Method, StatusCode};
 
-use super::s3_client::{Connection, DEFAULT_REGION, Server};
+use super::s3_client::{Connection, DEFAULT_REGION, Server, element};
 use super::turn::random_name;
 use crate::CliError;
 
@@ -46,6 +46,7 @@ impl ScratchBucket {
     /// Returns the header `Server` of the response.
     pub async fn create(&self) -> Result<Option<String>, CreateError> {
         let mut connection = self.server.connect().await.map_err(CreateError::NotCreated)?;
+        self.require_unused(&mut connection).await.map_err(CreateError::NotCreated)?;
         let configuration = match self.server.region() {
             DEFAULT_REGION => String::new(),
             region => format!(
@@ -57,7 +58,11 @@ impl ScratchBucket {
         let (answer, _) =
             connection.call(Method::PUT, &path, &configuration).await.map_err(CreateError::Unknown)?;
         match answer.succeeded(&path) {
-            Ok(_) => Ok(answer.product.and_then(|product| product.to_str().ok().map(str::to_owned))),
+            Ok(_) => {
+                // Nothing is stored unless the clean-up can list it.
+                self.list(&mut connection, "").await.map_err(CreateError::Unknown)?;
+                Ok(answer.product.and_then(|product| product.to_str().ok().map(str::to_owned)))
+            }
             Err(error) if answer.status.is_server_error() => Err(CreateError::Unknown(error)),
             Err(error) => Err(CreateError::NotCreated(
                 error.with_hint("the benchmark needs S3 credentials that may create and delete a bucket"),
@@ -65,22 +70,39 @@ impl ScratchBucket {
         }
     }
 
+    /// If the endpoint's host name has a bucket in it, every path of the run would be an object in that bucket.
+    async fn require_unused(&self, connection: &mut Connection) -> Result<(), CliError> {
+        let (answer, _) = connection.call(Method::GET, &format!("/{}?list-type=2", self.name), "").await?;
+        if answer.status.is_success()
+            || (answer.status == StatusCode::NOT_FOUND && !answer.is_no_such_bucket())
+        {
+            return Err(self.not_s3());
+        }
+        Ok(())
+    }
+
+    fn not_s3(&self) -> CliError {
+        CliError::failed(format!("{} does not treat /{} as a bucket", self.server.address(), self.name))
+            .with_hint("the endpoint must be that of an S3 server, without a bucket in its host name")
+    }
+
     /// Deletes all versions below `prefix`, and then the bucket. `progress` is told of each page that is deleted.
     pub async fn remove(&self, prefix: &str, mut progress: impl FnMut(usize)) -> Result<(), CliError> {
-        let mut first_failure = None;
+        let (mut first_failure, mut first_slow_down) = (None, None);
         loop {
             let error = match self.try_to_remove(prefix, &mut progress).await {
                 Ok(None) => return Ok(()),
                 Ok(Some(key)) => {
-                    return Err(CliError::failed(format!(
-                        "it has the object {key}, which this run did not put"
-                    )));
+                    let message = format!("it has the object {key}, which this run did not put");
+                    return Err(CliError::failed(message).with_hint("the objects of this run are deleted"));
                 }
                 Err(error) => error,
             };
-            let is_slow_down = error.code == ErrorCode::Overloaded.as_str();
-            let patience = if is_slow_down { SLOW_DOWN_PATIENCE } else { PATIENCE };
-            if first_failure.get_or_insert_with(Instant::now).elapsed() > patience {
+            let (first, patience) = match error.code == ErrorCode::Overloaded.as_str() {
+                true => (&mut first_slow_down, SLOW_DOWN_PATIENCE),
+                false => (&mut first_failure, PATIENCE),
+            };
+            if first.get_or_insert_with(Instant::now).elapsed() > patience {
                 return Err(error);
             }
             tokio::time::sleep(RETRY_PAUSE).await;
@@ -115,7 +137,7 @@ impl ScratchBucket {
         if foreign.is_none() {
             let path = format!("/{}", self.name);
             let (answer, _) = connection.call(Method::DELETE, &path, "").await?;
-            if answer.status != StatusCode::NOT_FOUND {
+            if !answer.is_no_such_bucket() {
                 answer.succeeded(&path)?;
             }
         }
@@ -134,10 +156,12 @@ impl ScratchBucket {
             path = format!("/{}?list-type=2{}", self.name, marker("start-after"));
             (answer, page) = connection.call(Method::GET, &path, "").await?;
         }
-        if answer.status == StatusCode::NOT_FOUND {
+        if answer.is_no_such_bucket() {
             return Ok(None);
         }
-        answer.succeeded(&path).map(|_| Some(page))
+        answer.succeeded(&path)?;
+        let is_listing = page.contains("<ListVersionsResult") || page.contains("<ListBucketResult");
+        if is_listing { Ok(Some(page)) } else { Err(self.not_s3()) }
     }
 
     async fn delete(
@@ -159,12 +183,6 @@ impl ScratchBucket {
             Err(CliError::failed(format!("deleting {key}: the server answers {code}")))
         })
     }
-}
-
-/// The content of the first element with this name.
-fn element<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
-    let (_, rest) = xml.split_once(&format!("<{name}>"))?;
-    rest.split_once(&format!("</{name}>")).map(|(content, _)| content)
 }
 
 /// Objects, versions and delete markers, in the order of their keys.
