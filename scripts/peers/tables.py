@@ -129,7 +129,8 @@ def costs(results: Results, servers: list[str]) -> str:
         cpu, p99 = (results.figure(row, server, name) for name in ("cpu_ms", "p99_ms"))
         return "" if p99 is None else f"{number(cpu) or '?'} / {number(p99)}"
 
-    lines = [[ALL_ROWS[row], str(results.streams(row)), *(cell(row, name) for name in servers)] for row in results.rows()]
+    rows = results.rows()
+    lines = [[ALL_ROWS[row], str(results.streams(row)), *(cell(row, name) for name in servers)] for row in rows]
     return table([["CPU ms an object / p99 ms", "streams", *servers], *lines])
 
 
