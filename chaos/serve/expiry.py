@@ -31,7 +31,7 @@ DAY_S = 2
 CHUNK_TRASH_S = 1
 SLACK_S = 6
 BURST_S = 3 if SECONDS < 120 else 10
-STREAMS = 32
+STREAMS = 64
 COPIES = 3
 CLUSTER = Path("cluster").absolute()
 
@@ -131,10 +131,20 @@ def check_small_bucket(s3):
     return late
 
 
+def highest_rate(bucket, size):
+    """That of the best third of the burst, because the first one also opens the connections."""
+    load, marks = Load(bucket, size, BURST_S), [(time.monotonic(), 0)]
+    for _ in range(3):
+        time.sleep(BURST_S / 3)
+        marks.append((time.monotonic(), load.done()))
+    load.finish()
+    return max((done - before) / (now - then) for (then, before), (now, done) in itertools.pairwise(marks))
+
+
 def keeps_up(s3, size):
     bucket = f"busy-{size}"
     dfsctl(f"bucket create {bucket} --trash-retention {TRASH_S}s")
-    rate = Load(bucket, size, BURST_S).finish() / BURST_S / 2
+    rate = highest_rate(bucket, size) / 2
     print(f"{size} bytes: the highest rate is {2 * rate:.0f} puts a second", flush=True)
     dfsctl(f"bucket lifecycle {bucket} --set all --prefix '' --files 1")
     periods = {"live": DAY_S, "trash": TRASH_S, "unreleased": 0, "unreferenced": CHUNK_TRASH_S, "tickets": 0}

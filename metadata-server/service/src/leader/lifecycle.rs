@@ -7,6 +7,7 @@
 mod schedule;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_proto::v1;
@@ -18,7 +19,7 @@ use metadata_core::query::{self, LifecycleStep, LifecycleWalk};
 use server_kit::{Next, Work};
 use tokio::time::Instant;
 
-use self::schedule::{Schedule, TurnOutcome, walk_interval_ms};
+use self::schedule::{Schedule, TurnOutcome, walk_interval_ms, yield_to_users};
 use super::{Timing, propose};
 use crate::pipeline::Operations;
 
@@ -37,6 +38,8 @@ pub struct Lifecycle {
     schedule: Schedule,
     /// Those that wait for their next turn.
     walks: BTreeMap<BucketId, Walk>,
+    /// When the last turn ended, and the count of users' writes then.
+    last_turn: (Instant, u64),
 }
 
 struct Walk {
@@ -71,7 +74,16 @@ impl ExpiryBatch {
 
 impl Lifecycle {
     pub fn new(operations: Operations, timing: Timing) -> Self {
-        Self { operations, timing, schedule: Schedule::default(), walks: BTreeMap::new() }
+        let last_turn = (Instant::now(), operations.parts.pipeline.user_writes.load(Ordering::Relaxed));
+        Self { operations, timing, schedule: Schedule::default(), walks: BTreeMap::new(), last_turn }
+    }
+
+    fn pause_after_turn(&mut self, deleted: u64, took: Duration) -> Next {
+        let (now, writes) =
+            (Instant::now(), self.operations.parts.pipeline.user_writes.load(Ordering::Relaxed));
+        let (then, writes_then) = std::mem::replace(&mut self.last_turn, (now, writes));
+        let pause = yield_to_users(deleted, took, writes - writes_then, now - then);
+        if deleted < BATCH as u64 || pause.is_zero() { Next::Now } else { Next::After(pause) }
     }
 
     /// Shows the next page of buckets with rules to the schedule, if it is time.
@@ -103,31 +115,32 @@ impl Lifecycle {
         metrics::gauge!("fs_lifecycle_lag_seconds").set(lag_ms as f64 / 1e3);
     }
 
-    /// If it fails, the walk is gone.
-    async fn turn(&mut self, bucket: BucketId) -> Result<TurnOutcome, DfsError> {
+    /// Also returns how much it deleted. If it fails, the walk is gone.
+    async fn turn(&mut self, bucket: BucketId) -> Result<(TurnOutcome, u64), DfsError> {
         let mut walk = match self.walks.remove(&bucket) {
             Some(walk) => walk,
             None => match LifecycleWalk::new(&self.operations.parts.consensus.local_view()?, bucket)? {
                 Some(rules) => Walk { rules, deleted: 0, fruitless: Duration::ZERO },
-                None => return Ok(TurnOutcome::NotApplicable),
+                None => return Ok((TurnOutcome::NotApplicable, 0)),
             },
         };
         let batch = self.search(&mut walk).await?;
         let commands = batch.commands(&walk.rules).into_iter();
         let results =
             try_join_all(commands.map(|c| propose(&self.operations, Kind::ExpireObjects(c)))).await?;
-        match results.iter().map(|result| result.count).sum::<u64>() {
-            0 => walk.fruitless += batch.search,
-            count => walk.deleted += count,
+        let deleted: u64 = results.iter().map(|result| result.count).sum();
+        walk.deleted += deleted;
+        if deleted == 0 {
+            walk.fruitless += batch.search;
         }
         if !walk.rules.ended {
             self.walks.insert(bucket, walk);
-            return Ok(TurnOutcome::Unfinished);
+            return Ok((TurnOutcome::Unfinished, deleted));
         }
         if walk.deleted > 0 {
             tracing::info!(%bucket, count = walk.deleted, "deleted by the bucket's lifecycle rules");
         }
-        Ok(TurnOutcome::Finished { fruitless_ms: walk.fruitless.as_millis() as u64 })
+        Ok((TurnOutcome::Finished { fruitless_ms: walk.fruitless.as_millis() as u64 }, deleted))
     }
 
     async fn search(&self, walk: &mut Walk) -> Result<ExpiryBatch, DfsError> {
@@ -171,10 +184,12 @@ impl Work for Lifecycle {
                 wait_ms => Next::After(Duration::from_millis(wait_ms)),
             });
         };
-        let outcome = self.turn(bucket).await;
-        let seen = *outcome.as_ref().unwrap_or(&TurnOutcome::Failed);
-        self.schedule.end_turn(bucket, seen, self.operations.now(), day_ms);
-        outcome.map(|_| Next::Now)
+        let began = Instant::now();
+        let turn = self.turn(bucket).await;
+        let outcome = turn.as_ref().map_or(TurnOutcome::Failed, |(outcome, _)| *outcome);
+        self.schedule.end_turn(bucket, outcome, self.operations.now(), day_ms);
+        let (_, deleted) = turn?;
+        Ok(self.pause_after_turn(deleted, began.elapsed()))
     }
 
     /// The lag grows during a pause too.

@@ -35,6 +35,7 @@ mod strangers;
 mod user_places;
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use dfs_types::limits::MAX_KEY_QUESTIONS;
 use dfs_types::{Clock, ClusterId, DfsError, Entropy, Position, RequestId};
@@ -102,6 +103,8 @@ pub struct PipelineParts {
     permits: UserPlaces,
     anonymous_changes: strangers::ChangesOfStrangers,
     unreported_reads: read_barrier::UnreportedReads,
+    /// Commands that this server has proposed for callers.
+    pub(crate) user_writes: AtomicU64,
 }
 
 impl PipelineParts {
@@ -113,6 +116,7 @@ impl PipelineParts {
             permits: UserPlaces::default(),
             anonymous_changes: Default::default(),
             unreported_reads: Default::default(),
+            user_writes: AtomicU64::new(0),
         }
     }
 }

@@ -204,6 +204,7 @@ impl Session {
         if let Some(outcome) = self.despite_rollback(&command).await {
             return outcome;
         }
+        self.parts().pipeline.user_writes.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let result = self.parts().consensus.propose(command, self.deadline).await?;
         self.changed(touch, &result);
         Ok(result)

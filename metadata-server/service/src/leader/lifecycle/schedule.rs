@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;
+use std::time::Duration;
 
 use dfs_types::{BucketId, MonotonicMillis};
 
@@ -14,6 +15,24 @@ const WALKS_A_DAY: u64 = 24;
 const REST_SHARE: u64 = 20;
 /// After a walk that failed or could not begin.
 const RETRY_MS: u64 = 60 * 1000;
+
+/// While it yields to users, lifecycle still deletes this many times as fast as they write.
+const DELETES_PER_WRITE: u32 = 4;
+/// It yields for at most this many times as long as a batch took.
+const YIELD_SHARE: u32 = 2;
+const MAX_YIELD: Duration = Duration::from_millis(500);
+
+/// The pause after a full batch of `deleted` versions, whose turn `took` so long. Users made `writes` during `window`.
+///
+/// A write waits for the batch ahead of it. With batches back to back, a client that writes one object at a time would get one
+/// write for each batch. Many clients share that wait, and get no pause, which would let the backlog grow.
+pub(super) fn yield_to_users(deleted: u64, took: Duration, writes: u64, window: Duration) -> Duration {
+    if writes == 0 {
+        return Duration::ZERO;
+    }
+    let longest_cycle = window.mul_f64(deleted as f64 / writes as f64) / DELETES_PER_WRITE;
+    longest_cycle.saturating_sub(took).min(took * YIELD_SHARE).min(MAX_YIELD)
+}
 
 /// The least time from the beginning of a bucket's walk to that of its next one.
 pub(super) fn walk_interval_ms(day_ms: u64) -> u64 {
@@ -147,6 +166,14 @@ mod tests {
             poll(&mut schedule, &[A], next_walk);
             assert_eq!(schedule.next_turn(), Some(A), "{outcome:?}");
         }
+    }
+
+    #[test]
+    fn a_backlog_yields_to_few_writers_and_outruns_many() {
+        let ms = Duration::from_millis;
+        let pause = |took, writes_a_second| yield_to_users(250, ms(took), writes_a_second, ms(1000));
+        assert_eq!([0, 10, 1250, 5000].map(|writes| pause(20, writes)), [0, 40, 30, 0].map(ms));
+        assert_eq!(pause(5000, 1), MAX_YIELD);
     }
 
     #[test]
