@@ -56,7 +56,7 @@ pub const METRICS: &[Metric] = &[
         "fs_gateway_short_chunks_total",
         Counter,
         &[],
-        "Chunks that were sent before they were full, because there was no memory for 30 seconds, or the client was slow while others needed it",
+        "Chunks that were sent before they were full, because there was no memory for 20 seconds, or the client was slow while others needed it",
     ),
     Metric::new(
         "fs_gateway_thumbnail_duration_seconds",

@@ -184,6 +184,7 @@ pub const BUSY_GATEWAY: Scenario = Scenario {
         let full = std::env::var("CHAOS_FULL").unwrap_or_default();
         run_script_with("busy_gateway.py", &[("CHAOS_FULL", full)])
     },
+    tier: Tier::Ci,
     weight: crate::scenario::Weight::Alone,
     ..Scenario::DEFAULT
 };

@@ -17,6 +17,7 @@ use std::time::Duration;
 use admission::EvenShare;
 use bytes::Bytes;
 use chunk_format::tree::GROUP_BYTES;
+use dfs_proto::v1;
 use dfs_types::limits::{KIB, MIB};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::time::{Instant, timeout};
@@ -146,6 +147,7 @@ struct SharedRead {
 }
 
 struct Fetching {
+    chunk: v1::ReadChunk,
     length: u64,
     bytes: AbortOnDropHandle<Result<Bytes>>,
 }
@@ -228,9 +230,10 @@ impl SharedRead {
         // The chunk may have ended earlier.
         self.memory.keep(&mut permit, part.length + GROUP_BYTES);
         let (reading, taken, length) = (Arc::clone(&self.reading), Arc::clone(&self.taken), part.length);
+        let chunk = part.chunk.clone();
         let fetching = async move { fetch_counted(&reading, part, taken, permit).await };
         let bytes = AbortOnDropHandle::new(tokio::spawn(fetching.in_current_span()));
-        self.ahead.push_back(Fetching { length, bytes });
+        self.ahead.push_back(Fetching { chunk, length, bytes });
         Ok(())
     }
 
@@ -242,7 +245,7 @@ impl SharedRead {
         }
         (self.taken, self.shortest) = (Arc::default(), SHORTEST_PART);
         if !self.ahead.is_empty() {
-            self.windows.rewind(self.ahead.drain(..).map(|part| part.length).sum());
+            self.ahead.drain(..).rev().for_each(|part| self.windows.rewind(part.chunk, part.length));
             self.reads_ahead_from = self.windows.left().saturating_sub(WITHOUT_READ_AHEAD);
         }
     }

@@ -155,10 +155,12 @@ impl Windows {
         self.end - self.next
     }
 
-    /// Plans the last `bytes` that were planned once more.
-    pub fn rewind(&mut self, bytes: u64) {
-        self.next -= bytes;
-        self.planned.clear();
+    /// Takes back the latest part, which had this chunk and length. The plan stays, because the version may be gone by now.
+    pub fn rewind(&mut self, chunk: v1::ReadChunk, length: u64) {
+        self.next -= length;
+        if self.planned.front().is_none_or(|front| front.offset != chunk.offset) {
+            self.planned.push_front(chunk);
+        }
     }
 
     /// Whether the chunk that is planned next has all of these bytes.

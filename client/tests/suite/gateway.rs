@@ -166,6 +166,58 @@ async fn ten_readers_get_through_with_memory_for_two() {
     assert!(memory.try_take(2 * MIB as u64).is_some());
 }
 
+/// Eight paused readers held all memory, and every other read went on in groups of 64 KiB.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_reader_gives_up_its_read_ahead_and_still_gets_everything() {
+    let cluster = Cluster::start(3).await;
+    let content = data(20 * MIB + 77, 3);
+    cluster.client.put("/bucket/f", content.clone(), PutOptions::default()).await.unwrap();
+    let memory = Memory::new(16 * MIB as u64);
+    let client = cluster.client.with_shared_memory(&memory);
+    let mut stream = client.open_read("/bucket/f", ReadRange::new(5, 20 * MIB as u64)).await.unwrap();
+    let mut all = Vec::new();
+    while all.len() < 6 * MIB {
+        all.extend_from_slice(&stream.try_next().await.unwrap().unwrap());
+    }
+    let freed = tokio::time::timeout(Duration::from_secs(60), memory.take(16 * MIB as u64)).await;
+    drop(freed.expect("the read-ahead is kept"));
+    // The read still has its plan, so it does not have to ask for this version again.
+    cluster.world.lock().metadata.files.remove("/bucket/f");
+    while let Some(bytes) = stream.try_next().await.unwrap() {
+        all.extend_from_slice(&bytes);
+    }
+    assert!(all == content[5..5 + 20 * MIB]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_parts_of_a_read_follow_its_even_share() {
+    let cluster = Cluster::start(3).await;
+    cluster.client.put("/bucket/f", data(8 * MIB, 3), PutOptions::default()).await.unwrap();
+    let memory = Memory::new(64 * MIB as u64);
+    let client = cluster.client.with_shared_memory(&memory);
+    for (others, longest) in [(15, 2 * MIB), (999, MIB)] {
+        let _others: Vec<_> = (0..others).map(|_| memory.even_share()).collect();
+        let stream = client.open_read("/bucket/f", ReadRange::default()).await.unwrap();
+        let lengths: Vec<_> = stream.map_ok(|part| part.len()).try_collect().await.unwrap();
+        assert_eq!(lengths.iter().max(), Some(&longest), "beside {others}");
+    }
+}
+
+/// Its caller may be queued for the memory that the guard holds.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_chunks_guard_is_dropped_without_another_call() {
+    let (cluster, memory) = (Cluster::start(3).await, Memory::new(MIB as u64));
+    let mut writer = cluster.client.write("/bucket/f", 0, None).await.unwrap();
+    let mut chunk = dfs_client::ChunkHasher::default();
+    chunk.extend(&data(MIB, 1));
+    let (guard, dropped) = tokio::sync::oneshot::channel::<()>();
+    writer.push_chunk(chunk.finish().0.holding(guard), memory.take(1).await).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_secs(60), dropped).await.is_ok());
+    assert!(cluster.world.lock().nodes.values().any(|node| !node.chunks.is_empty()), "it is not durable yet");
+    writer.keep_alive().await.unwrap();
+    assert_eq!(writer.commit(None, &PutOptions::default()).await.unwrap().size, MIB as u64);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_short_read_is_there_when_it_is_open_and_counts_like_others() {
     let cluster = Cluster::start(3).await;

@@ -39,9 +39,9 @@ use crate::telemetry;
 /// The sizes that the buffer of a body outside the queue has, one after the other.
 const STEPS: [u64; 5] = [GATEWAY_FREE_BYTES, 64 * KIB, 256 * KIB, MIB, CHUNK_BYTES_FIRST];
 const WHOLE: u64 = STEPS[STEPS.len() - 1];
-/// How long a body waits for the memory of a chunk.
-const QUEUE: Duration = Duration::from_secs(30);
-/// The same for a body that may send no more short chunks. All others have left the queue before it by half of this time.
+/// How long a body waits for the memory of a chunk. Its client must not run into a socket timeout, which is often 30 seconds.
+const QUEUE: Duration = Duration::from_secs(20);
+/// The same for a body that may send no more short chunks. All others have left the queue before it well within this time.
 const QUEUE_WHOLE: Duration = Duration::from_secs(60);
 /// A body whose chunk is not full after this time sends it as it is, if others need the memory.
 const HOLD: Duration = Duration::from_secs(10);
