@@ -3,8 +3,8 @@
 //! Conditions are decided before content is fetched. If the file is written over in between, they are decided again, for
 //! the version that is sent.
 //!
-//! A get's time is mostly in sockets and the copies that rustls makes. Reading or opening a chunk on the sending thread,
-//! another read-ahead and huge pages do not make it cheaper, and parts of 1 MiB cost a fifth more.
+//! A get's time is mostly in sockets and the copies that rustls makes. Reading or opening a chunk on the sending thread
+//! and another read-ahead do not make it cheaper, and parts of 1 MiB cost a fifth more.
 
 use axum::body::Body;
 use axum::response::Response;
