@@ -9,7 +9,7 @@ use std::io::{self, IoSlice};
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use rustix::fs::{Advice, AtFlags, FallocateFlags, FileType, Mode, OFlags, StatVfsMountFlags};
 
@@ -181,7 +181,7 @@ impl FsDisk {
         if !FileType::from_raw_mode(rustix::fs::fstat(&file)?.st_mode).is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, format!("{name} is not a regular file")));
         }
-        Ok(Arc::new(FsFile(File::from(file))))
+        Ok(Arc::new(FsFile::new(File::from(file))))
     }
 
     fn open_folder(&self, folder: &str) -> io::Result<OwnedFd> {
@@ -260,43 +260,65 @@ impl Disk for FsDisk {
     }
 }
 
-struct FsFile(File);
+/// A shorter write ends before it would pay to sleep for it.
+const LONG_WRITE_BYTES: usize = 256 * 1024;
+
+struct FsFile {
+    file: File,
+    /// The kernel lets one thread at a time write a file's page cache, and the others spin meanwhile. Here they sleep instead.
+    long_write: Mutex<()>,
+}
+
+impl FsFile {
+    fn new(file: File) -> Self {
+        Self { file, long_write: Mutex::new(()) }
+    }
+
+    fn turn_to_write(&self, bytes: usize) -> Option<MutexGuard<'_, ()>> {
+        (bytes >= LONG_WRITE_BYTES).then(|| self.long_write.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
 
 impl DiskFile for FsFile {
     fn length(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        FileExt::read_at(&self.0, buffer, offset)
+        FileExt::read_at(&self.file, buffer, offset)
     }
 
     fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        super::direct_io::read_exact_at(&self.0, buffer, offset)
+        super::direct_io::read_exact_at(&self.file, buffer, offset)
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {
-        FileExt::write_at(&self.0, bytes, offset)
+        let _turn = self.turn_to_write(bytes.len());
+        FileExt::write_at(&self.file, bytes, offset)
     }
 
     fn write_vectored_at(&self, slices: &[IoSlice<'_>], offset: u64) -> io::Result<usize> {
         match slices {
             [only] => self.write_at(only, offset),
-            _ => Ok(rustix::io::pwritev(&self.0, slices, offset)?),
+            _ => {
+                let _turn = self.turn_to_write(slices.iter().map(|slice| slice.len()).sum());
+                Ok(rustix::io::pwritev(&self.file, slices, offset)?)
+            }
         }
     }
 
     fn open_direct(&self) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(Arc::new(Self(super::direct_io::reopen(&self.0, OpenOptions::new().write(true))?)))
+        Ok(Arc::new(Self::new(super::direct_io::reopen(&self.file, OpenOptions::new().write(true))?)))
     }
 
     fn set_readahead(&self, allowed: bool) {
         // Only advice. The kernel fails a write or an fsync if it cannot keep the cache in step with a direct write.
-        let _ = rustix::fs::fadvise(&self.0, 0, None, if allowed { Advice::Normal } else { Advice::Random });
+        let _ =
+            rustix::fs::fadvise(&self.file, 0, None, if allowed { Advice::Normal } else { Advice::Random });
     }
 
     fn allocate(&self, offset: u64, len: u64) -> io::Result<()> {
-        match rustix::fs::fallocate(&self.0, FallocateFlags::empty(), offset, len) {
+        match rustix::fs::fallocate(&self.file, FallocateFlags::empty(), offset, len) {
             // Without it a full disk is noticed at the write. That is later, and just as safe.
             Err(rustix::io::Errno::OPNOTSUPP) => Ok(()),
             result => Ok(result?),
@@ -304,18 +326,18 @@ impl DiskFile for FsFile {
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.file.set_len(len)
     }
 
     fn punch(&self, offset: u64, len: u64) -> io::Result<()> {
         // btrfs frees an extent only as a whole. A hole in one lowers the file's count of blocks and frees none, so the
         // space would look reclaimed, and compaction would never get it.
         const BTRFS_SUPER_MAGIC: u32 = 0x9123_683e;
-        if rustix::fs::fstatfs(&self.0)?.f_type as u32 == BTRFS_SUPER_MAGIC {
+        if rustix::fs::fstatfs(&self.file)?.f_type as u32 == BTRFS_SUPER_MAGIC {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let how = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        match rustix::fs::fallocate(&self.0, how, offset, len) {
+        match rustix::fs::fallocate(&self.file, how, offset, len) {
             Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => {
                 Err(io::ErrorKind::Unsupported.into())
             }
@@ -324,12 +346,12 @@ impl DiskFile for FsFile {
     }
 
     fn taken(&self) -> io::Result<u64> {
-        let metadata = self.0.metadata()?;
+        let metadata = self.file.metadata()?;
         Ok(metadata.len().min(metadata.blocks().saturating_mul(512)))
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 }
 
