@@ -12,7 +12,6 @@ pub mod disk;
 pub mod flat;
 pub mod index;
 pub mod memory;
-mod read_buffers;
 pub mod segment;
 pub mod watched;
 
@@ -23,10 +22,16 @@ pub mod faulty;
 #[cfg(test)]
 pub mod suite;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 pub use dfs_types::ChunkKey;
 use dfs_types::{DfsError, ErrorCode, Position};
-pub(crate) use read_buffers::MAX_READ_BYTES;
+
+/// So many zeros, from the buffer pool.
+fn read_buffer(length: usize) -> BytesMut {
+    let mut buffer = chunk_format::buffers::take(length);
+    buffer.resize(length, 0);
+    buffer
+}
 
 /// The stores that a data directory can be formatted with.
 #[derive(
