@@ -61,6 +61,8 @@ pub struct State {
     pub member_names: BTreeSet<String>,
     bucket_tags: HashMap<String, String>,
     cors: Vec<CorsRule>,
+    /// Every page of a list is empty and has a cursor, as behind deleted names without end.
+    pub has_endless_trash: bool,
     /// As a server of an older release: what was signed is no credential.
     pub takes_nothing_along: bool,
     /// The same: it does not know ReadBatch.

@@ -7,6 +7,7 @@ use dfs_client::v1::{FileInfo, ListEntry, list_entry};
 use dfs_types::ids::hex;
 use dfs_types::limits::{MAX_KEY_BYTES, MAX_LIST_ENTRIES};
 
+use super::empty_pages::EmptyPages;
 use super::error::S3Error;
 use super::request::Request;
 use super::tagging;
@@ -14,8 +15,7 @@ use super::xml::Writer;
 use crate::content::headers;
 use crate::percent;
 
-/// The cluster looks at a bounded number of names in each call, deleted ones too. A page ends early after so many calls, unless
-/// it is empty.
+/// The cluster looks at a bounded number of names in each call. A page ends early after so many calls, unless it is empty.
 const MOST_CALLS: usize = 10;
 /// A page that has so many entries ends where the cluster has ended it. It would be in memory while the next call waits.
 const ENOUGH: usize = 100;
@@ -76,17 +76,18 @@ impl<'r> Asked<'r> {
         }
     }
 
-    /// The page that begins at `token`, or behind the key `after`.
-    async fn page(&self, token: &str, after: &str) -> Result<Page, S3Error> {
+    /// The page that begins at `token`, or behind the key `after`. None: this form of list has no tokens. So it cannot go on
+    /// after an empty page, because only a deleted name could say where.
+    async fn page(&self, token: Option<&str>, after: &str) -> Result<Page, S3Error> {
         let mut listing = Listing {
             prefix: self.prefix.to_owned(),
             delimiter: self.delimiter.to_owned(),
-            cursor: token.to_owned(),
+            cursor: token.unwrap_or_default().to_owned(),
             start_after: behind(after, self.prefix, self.delimiter),
             with_metadata: self.with_metadata,
             ..Listing::all(self.request.address.bucket.as_str())
         };
-        let mut page = Page::default();
+        let (mut page, mut empty_pages) = (Page::default(), EmptyPages::default());
         for call in 1.. {
             let left = self.most as usize - page.entries.len();
             // With nothing left this only finds out whether the caller may list the bucket.
@@ -107,6 +108,11 @@ impl<'r> Asked<'r> {
             let enough = ENOUGH.min(self.most as usize);
             if page.next.is_empty() || count >= enough || (count > 0 && call >= MOST_CALLS) {
                 break;
+            }
+            if count == 0
+                && let Err(error) = empty_pages.count()
+            {
+                return token.map(|_| page).ok_or_else(|| error.into());
             }
             listing.cursor.clone_from(&page.next);
         }
@@ -239,7 +245,7 @@ pub fn behind(after: &str, prefix: &str, delimiter: &str) -> String {
 pub async fn objects(request: &Request) -> Result<Response, S3Error> {
     let asked = Asked::new(request)?;
     let marker = request.asked("marker").unwrap_or_default();
-    let page = asked.page("", marker).await?;
+    let page = asked.page(None, marker).await?;
     let mut document = page.document();
     asked.begin(&mut document, "ListBucketResult");
     asked.key(&mut document, "Marker", marker);
@@ -258,7 +264,7 @@ pub async fn objects_v2(request: &Request) -> Result<Response, S3Error> {
     }
     let asked = Asked::new(request)?;
     let (token, after) = (request.asked("continuation-token"), request.asked("start-after"));
-    let page = asked.page(token.unwrap_or_default(), after.unwrap_or_default()).await?;
+    let page = asked.page(Some(token.unwrap_or_default()), after.unwrap_or_default()).await?;
     let mut document = page.document();
     asked.begin(&mut document, "ListBucketResult");
     document.number("KeyCount", page.entries.len() as u64);

@@ -6,6 +6,7 @@ use dfs_client::v1::{FileInfo, ListBucketVersionsRequest};
 use dfs_types::NULL_VERSION;
 use dfs_types::ids::hex;
 
+use super::empty_pages::EmptyPages;
 use super::error::S3Error;
 use super::list::{Asked, behind, key_of};
 use super::request::Request;
@@ -73,6 +74,7 @@ async fn find(asked: &Asked<'_>, key_marker: &str, version_marker: &str) -> Resu
         with_metadata: asked.with_metadata,
         ..Default::default()
     };
+    let mut empty_pages = EmptyPages::default();
     loop {
         let found = asked.request.client().bucket_versions(wanted.clone()).await?;
         if asked.most == 0 {
@@ -83,6 +85,7 @@ async fn find(asked: &Asked<'_>, key_marker: &str, version_marker: &str) -> Resu
         if !entries.is_empty() || found.next_cursor.is_empty() {
             return Ok(Page { entries, truncated: !found.next_cursor.is_empty() });
         }
+        empty_pages.count()?;
         wanted.cursor = found.next_cursor;
     }
 }

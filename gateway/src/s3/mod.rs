@@ -26,6 +26,7 @@ pub mod copy;
 pub mod cors;
 mod customer_key;
 pub mod delete_many;
+pub(crate) mod empty_pages;
 pub mod error;
 mod health;
 pub mod kept_parts;

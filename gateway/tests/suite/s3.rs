@@ -85,6 +85,27 @@ async fn a_list_leaves_out_no_key_with_a_control_character() {
     bench.stop().await;
 }
 
+/// The gateway asked for the next page for as long as pages were empty.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_list_behind_endless_deleted_names_ends() {
+    let bench = Bench::start().await;
+    bench.ask_s3("PUT /bucket/a", "", b"hello").await;
+    bench.cluster.world.lock().metadata.has_endless_trash = true;
+    let refused = bench.ask_s3("GET /bucket", "", b"").await;
+    assert_eq!(
+        (refused.status, Element::read(&refused.body).unwrap().text_of("Code")),
+        (503, Some("SlowDown"))
+    );
+    let page = Element::read(&bench.ask_s3("GET /bucket?list-type=2", "", b"").await.body).unwrap();
+    assert_eq!((page.text_of("KeyCount"), page.text_of("IsTruncated")), (Some("0"), Some("true")));
+
+    bench.cluster.world.lock().metadata.has_endless_trash = false;
+    let token = page.text_of("NextContinuationToken").unwrap();
+    let next = bench.ask_s3(&format!("GET /bucket?continuation-token={token}&list-type=2"), "", b"").await;
+    assert_eq!(Element::read(&next.body).unwrap().text_of("KeyCount"), Some("1"));
+    bench.stop().await;
+}
+
 /// For tags and access lists, a delete marker was a version that does not exist.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_delete_marker_has_no_tags_and_no_access_list() {

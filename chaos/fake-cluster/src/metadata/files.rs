@@ -102,7 +102,7 @@ impl Shared {
         let world = self.enter()?;
         let root = format!("/{}/", request.bucket);
         let position = world.metadata.position;
-        if request.cursor == "empty page" {
+        if request.cursor == "empty page" || world.metadata.has_endless_trash {
             return Ok(Response::new(ListResponse {
                 earlier: Vec::new(),
                 next_cursor: "start".into(),

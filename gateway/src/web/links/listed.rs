@@ -3,6 +3,8 @@
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::{Client, Listing};
 
+use crate::s3::empty_pages::EmptyPages;
+
 /// Entries that are in memory at once. Each of their names can have a thousand bytes.
 const AT_ONCE: u32 = 100;
 
@@ -27,9 +29,10 @@ impl Listed {
         listed
     }
 
-    /// The next entries; none at the end. The cluster looks at a bounded number of names in each call, deleted ones too, so
-    /// some answers are empty.
+    /// The next entries; none at the end. The cluster looks at a bounded number of names in each call, so some responses are
+    /// empty.
     pub async fn next(&mut self) -> dfs_client::Result<Vec<Kind>> {
+        let mut empty_pages = EmptyPages::default();
         while !self.ended {
             let page = self.client.list(self.listing.clone()).await?;
             self.ended = page.next_cursor.is_empty();
@@ -37,6 +40,9 @@ impl Listed {
             let entries: Vec<_> = page.entries.into_iter().filter_map(|entry| entry.kind).collect();
             if !entries.is_empty() {
                 return Ok(entries);
+            }
+            if !self.ended {
+                empty_pages.count()?;
             }
         }
         Ok(Vec::new())
