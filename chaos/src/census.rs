@@ -39,6 +39,8 @@ pub struct Census {
     pub strangers: usize,
     /// Members whose states were compared.
     pub members: usize,
+    /// The backfill of the name index has not ended, so lists may still read deleted names.
+    pub has_unindexed_names: bool,
 }
 
 /// How often to try to stop the members when they have applied the same entries.
@@ -59,7 +61,8 @@ pub fn take(cluster: &Cluster) -> Result<Census> {
     }
     let newest = states(cluster)?.pop().context("a metadata server")?;
     let mut wrong = Vec::new();
-    let mut census = Census { members, ..Census::default() };
+    let has_unindexed_names = query::names_to_index(&newest.db)?.is_some();
+    let mut census = Census { members, has_unindexed_names, ..Census::default() };
     stored(cluster, &newest.db, &mut census, &mut wrong)?;
     if wrong.is_empty() {
         return Ok(census);
@@ -67,6 +70,18 @@ pub fn take(cluster: &Cluster) -> Result<Census> {
     let count = wrong.len();
     wrong.truncate(10);
     bail!("{count} wrong in the census {census:?}:\n{}", wrong.join("\n"))
+}
+
+/// The same after an upgrade. It waits for the backfill of the name index, so each name of the former release is compared with it.
+pub fn take_when_indexed(cluster: &Cluster) -> Result<Census> {
+    for _ in 0..ATTEMPTS {
+        let census = take(cluster)?;
+        if !census.has_unindexed_names {
+            return Ok(census);
+        }
+        cluster.up_again()?;
+    }
+    bail!("the backfill of the name index does not end")
 }
 
 /// Waits until all members say that they have applied the same entries. If they are killed now, they probably have.

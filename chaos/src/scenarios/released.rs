@@ -177,7 +177,7 @@ fn open_whole(release: &Path, cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl(["cluster", "fsck"])?;
     cluster.dfsctl(["audit", "verify"])?;
     // Reads see only the leader's state and one copy of each chunk. The census compares all of them.
-    println!("  {:?}", census::take(cluster)?);
+    println!("  {:?}", census::take_when_indexed(cluster)?);
     for member in cluster.role("metadata-server")? {
         ensure!(!member.data_dir.join("damaged").exists(), "{} took its data for damaged", member.id);
     }

@@ -104,7 +104,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     cluster.no_deficits(Duration::from_secs(60))?;
     cluster.dfsctl(["cluster", "fsck"])?;
     // Members of both releases have applied the same entries, and must have the same state.
-    println!("  {:?}", census::take(&cluster)?);
+    println!("  {:?}", census::take_when_indexed(&cluster)?);
     Ok(())
 }
 
