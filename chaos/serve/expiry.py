@@ -1,7 +1,8 @@
 """Lifecycle keeps up with puts at half of the highest rate, and so does everything behind it.
 
-Puts at the highest rate first leave a backlog. Then the bucket gets its rule, and the paced puts begin. Each stage of the way
-from an expired object to a deleted chunk may hold the puts of its own period and of SLACK_S more, however long the run is.
+Puts at the highest rate first leave a backlog. Then the bucket gets its rule, and the paced puts begin. Each stage of
+the way from an expired object to a deleted chunk may hold the puts of its own period and of SLACK_S more, however long
+the run is.
 
 CHAOS_SECONDS is the length for each size in CHAOS_OBJECT_BYTES. CHAOS_TRASH_SECONDS is the bucket's trash retention.
 """
