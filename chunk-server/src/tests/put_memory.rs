@@ -1,14 +1,14 @@
 //! Puts wait for memory before they send their bytes.
 
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
 use chunk_format::seal::SealedChunk;
-use dfs_proto::put::AskingNodes;
+use dfs_proto::put::{AskingNodes, PutChannel};
 use dfs_proto::status::from_status;
 use dfs_proto::v1::chunk_data_client::ChunkDataClient;
-use dfs_proto::v1::{PutHeader, PutResponse};
+use dfs_proto::v1::{PutHeader, PutRequest, PutResponse};
 use dfs_types::ErrorCode;
 use dfs_types::limits::INGEST_BATCH_BYTES;
 use futures::{FutureExt as _, StreamExt as _};
@@ -123,27 +123,45 @@ async fn a_node_that_has_asked_once_gets_no_bytes_unasked() {
     let cluster = TestCluster::start().await;
     let n1 = cluster.node("n1").await;
     let nodes = AskingNodes::default();
-    // Returns how often it was told to send the bytes. Its patience for the first answer is over at once.
-    let put = async |seed: u8| {
+    // Returns whether the bytes were released before the call had reached the node.
+    let sends_unasked = async |seed: u8, first_answer: Duration| {
         let chunk = chunk(1_000_000, seed);
         let header = PutHeader { ask_first: true, ..cluster.put_header(&[&n1], &chunk, seed.into()) };
-        let (mut all, told) = (messages(header, &chunk.bytes), AtomicUsize::new(0));
-        let (header, go) = (all.remove(0), CancellationToken::new());
+        let mut all = messages(header, &chunk.bytes);
+        let (header, go, opened) = (all.remove(0), CancellationToken::new(), CancellationToken::new());
         let rest = go.clone().cancelled_owned().map(|()| futures::stream::iter(all)).flatten_stream();
         let request = futures::stream::iter([header]).chain(rest);
-        let send_bytes = || {
-            told.fetch_add(1, Ordering::Relaxed);
-            go.cancel();
+        let channel = LateChannel(cluster.channel(cluster.client_tls(), &n1), opened.clone());
+        let too_late = async {
+            if !first_answer.is_zero() {
+                tokio::time::sleep(first_answer).await;
+            }
         };
-        let channel = cluster.channel(cluster.client_tls(), &n1);
-        nodes.put("n1", channel, request, std::future::ready(()), send_bytes).await.unwrap();
-        told.into_inner()
+        let mut put = pin!(nodes.put("n1", channel, request, too_late, || go.cancel()));
+        assert!((&mut put).now_or_never().is_none());
+        let is_unasked = go.is_cancelled();
+        opened.cancel();
+        put.await.unwrap();
+        is_unasked
     };
-    // Until it has asked, the node may be one of release 0.1.
-    assert!(put(5).await > 1);
-    assert_eq!(put(6).await, 1);
+    assert!(!sends_unasked(5, IDLE).await);
+    assert!(!sends_unasked(6, Duration::ZERO).await);
+    // A node that has not asked may be one of release 0.1.
     nodes.forget("n1");
-    assert!(put(7).await > 1);
+    assert!(sends_unasked(7, Duration::ZERO).await);
+}
+
+/// Begins its call when the token is canceled.
+struct LateChannel(Channel, CancellationToken);
+
+impl PutChannel for LateChannel {
+    async fn open(
+        self,
+        request: tonic::Request<impl futures::Stream<Item = PutRequest> + Send + 'static>,
+    ) -> Result<Streaming<PutResponse>, tonic::Status> {
+        self.1.cancelled().await;
+        self.0.open(request).await
+    }
 }
 
 /// A put was given up while the next node had no memory for it yet. The request to that node stayed open, so the put
