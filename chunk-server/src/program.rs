@@ -17,7 +17,7 @@ use crate::store::flat::{FlatSettings, FlatStore};
 use crate::store::segment::{SegmentStore, Settings as StoreSettings};
 use crate::store::{StoreError, StoreKind};
 
-/// The buffer pool, for reads from the disk, and for chunks that are encoded and their parity. All of these count in other limits.
+/// The buffer pool, for chunks that are encoded and their parity. These count in the memory for erasure coding.
 const POOLED_BYTES: u64 = 48 << 20;
 /// What each malloc arena keeps of the memory that is freed.
 const KEPT_MIB: u8 = 16;

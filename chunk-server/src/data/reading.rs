@@ -10,10 +10,7 @@ use dfs_types::DfsError;
 use dfs_types::limits::INGEST_BATCH_BYTES;
 
 use crate::blocking::BlockingPool;
-use crate::store::{ChunkKey, ChunkStore, StoreError};
-
-/// The most that a get reads at once: a batch, and with the last one the tags or the trailer behind it.
-const MAX_READ_BYTES: usize = INGEST_BATCH_BYTES + GROUP_BYTES as usize;
+use crate::store::{ChunkKey, ChunkStore, MAX_READ_BYTES, StoreError};
 
 /// Bytes of one chunk, in order. Holds at most [`MAX_READ_BYTES`].
 pub struct ChunkBytes {

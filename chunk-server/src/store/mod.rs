@@ -12,6 +12,7 @@ pub mod disk;
 pub mod flat;
 pub mod index;
 pub mod memory;
+mod read_buffers;
 pub mod segment;
 pub mod watched;
 
@@ -22,16 +23,10 @@ pub mod faulty;
 #[cfg(test)]
 pub mod suite;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 pub use dfs_types::ChunkKey;
 use dfs_types::{DfsError, ErrorCode, Position};
-
-/// So many zeros, from the buffer pool.
-fn read_buffer(length: usize) -> BytesMut {
-    let mut buffer = chunk_format::buffers::take(length);
-    buffer.resize(length, 0);
-    buffer
-}
+pub(crate) use read_buffers::MAX_READ_BYTES;
 
 /// The stores that a data directory can be formatted with.
 #[derive(

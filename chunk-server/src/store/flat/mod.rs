@@ -39,6 +39,7 @@ use super::disk::{
     DiskSpace, DiskTree, TOP, is_media_error, is_no_space, is_out_of_handles, read_exact_at,
     read_exact_direct,
 };
+use super::read_buffers::ReadBuffers;
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 use chunk_file::{ChunkFile, ReadExact};
 use locks::NameLocks;
@@ -65,6 +66,7 @@ struct Core {
     state: Mutex<State>,
     /// A chunk's path is locked from the look at its file until the change is durable.
     locks: NameLocks,
+    read_buffers: ReadBuffers,
 }
 
 impl ChunkStore for FlatStore {
@@ -181,9 +183,9 @@ impl Core {
     ) -> Result<Bytes, StoreError> {
         let file = self.find(key)?.ok_or(StoreError::NotFound)?;
         file.must_hold(offset, len)?;
-        let mut bytes = super::read_buffer(len);
-        file.read(&mut bytes, offset, read_exact)?;
-        Ok(bytes.freeze())
+        let mut bytes = self.read_buffers.take(len);
+        file.read(bytes.all_mut(), offset, read_exact)?;
+        Ok(Bytes::from_owner(bytes))
     }
 
     fn names(&self, folder: &str) -> Result<Vec<String>, StoreError> {

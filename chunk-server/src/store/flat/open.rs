@@ -18,6 +18,7 @@ use super::state::State;
 use super::{Core, FlatSettings, FlatStore, inaccessible};
 use crate::store::StoreError;
 use crate::store::disk::{DiskTree, FsDisk, TOP, is_media_error, read_exact_at, write_all_at};
+use crate::store::read_buffers::ReadBuffers;
 use crate::store::segment::{Fault, OpenReport};
 
 /// In the store's folder: the incarnation that it belongs to.
@@ -60,6 +61,7 @@ impl FlatStore {
             disk,
             state: Mutex::new(State::new(settings.capacity_bytes, settings.headroom_bytes)),
             locks: NameLocks::default(),
+            read_buffers: ReadBuffers::default(),
         };
         let mut opening = Opening { core: &core, report: OpenReport::default() };
         opening.run(settings.incarnation).map_err(|error| match error {

@@ -98,6 +98,7 @@ use super::disk::{Disk, FsDisk, read_exact_at, read_exact_direct};
 use super::index::Index;
 use super::index::rocks::RocksIndex;
 use super::index::rows::{self, ChunkRow};
+use super::read_buffers::ReadBuffers;
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 pub use ballast::ballast_bytes;
 use ballast::make_room_to_open;
@@ -165,6 +166,7 @@ struct Core {
     compacting: Mutex<()>,
     /// Rises before holes are punched, so that a read can tell that it may have met one.
     punches: AtomicU64,
+    read_buffers: ReadBuffers,
     direct_buffers: DirectBuffers,
 }
 
@@ -257,10 +259,10 @@ impl SegmentStore {
                     row.sealed_length
                 )));
             }
-            let mut bytes = super::read_buffer(len);
-            fill(file, &mut bytes, row.place.offset + RECORD_HEADER_BYTES as u64 + offset)
+            let mut bytes = self.core.read_buffers.take(len);
+            fill(file, bytes.all_mut(), row.place.offset + RECORD_HEADER_BYTES as u64 + offset)
                 .map_err(|error| io_error(row.place.segment, &error))?;
-            Ok(bytes.freeze())
+            Ok(Bytes::from_owner(bytes))
         })
     }
 

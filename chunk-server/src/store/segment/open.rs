@@ -24,6 +24,7 @@ use super::{Core, SegmentStore, Settings, io_error};
 use crate::store::disk::{Disk, is_no_space};
 use crate::store::index::rows::{self, ChunkRow, TombstoneRow};
 use crate::store::index::{Index, IndexBatch};
+use crate::store::read_buffers::ReadBuffers;
 use crate::store::{ChunkKey, StoreError};
 
 /// Rows looked at together.
@@ -49,6 +50,7 @@ impl SegmentStore {
             changed: Condvar::new(),
             compacting: Mutex::new(()),
             punches: AtomicU64::new(0),
+            read_buffers: ReadBuffers::default(),
             direct_buffers: DirectBuffers::default(),
         };
         let core = Arc::new(core);
