@@ -1,4 +1,4 @@
-"""The scenario busy-nodes: gateways with much memory send a burst to chunk servers with the least, which refuse none of it.
+"""The scenario busy-nodes: the smallest chunk servers refuse nothing of a burst from gateways with much memory.
 
 With CHAOS_FULL=1 there are 256 streams too, which write 6 GiB.
 """
