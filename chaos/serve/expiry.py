@@ -144,7 +144,7 @@ def highest_rate(bucket, size):
 
 def keeps_up(s3, size):
     bucket = f"busy-{size}"
-    dfsctl(f"bucket create {bucket} --trash-retention {TRASH_S}s")
+    dfsctl(f"bucket create {bucket} --keep {TRASH_S}s")
     rate = highest_rate(bucket, size) / 2
     print(f"{size} bytes: the highest rate is {2 * rate:.0f} puts a second", flush=True)
     dfsctl(f"bucket lifecycle {bucket} --set all --prefix '' --files 1")
@@ -183,7 +183,7 @@ def main():
     os.environ.update(DFS_TRASH_PERIOD_MS=str(CHUNK_TRASH_S * 1000), DFSCTL_CONFIG=str(CLUSTER / "dfsctl.toml"))
     dfsctl(f"dev up --detach --lifecycle-day {DAY_S}s --data-dir", CLUSTER)
     s3 = connect(CLUSTER / "s3.env")
-    dfsctl("bucket create small --trash-retention 0")
+    dfsctl("bucket create small --keep 0")
     dfsctl("bucket lifecycle small --set all --prefix '' --files 1")
     for size in SIZES:
         keeps_up(s3, size)
