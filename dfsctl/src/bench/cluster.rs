@@ -16,7 +16,7 @@ use super::interface::Interface;
 use super::report::{Report, RowResult, describe_client, describe_server, workload};
 use super::row::{Operation, Row, Rows};
 use super::rows::{FILL_STREAMS, parse_seconds};
-use super::s3_client::Server;
+use super::s3_server::Server;
 use super::scratch_bucket::{CreateError, ScratchBucket};
 use super::space::SpaceBudget;
 use super::tally::Failures;

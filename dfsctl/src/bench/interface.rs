@@ -6,7 +6,8 @@ use dfs_client::{Client, PutOptions, ReadRange, Source};
 use futures::TryStreamExt as _;
 
 use super::pattern::Pattern;
-use super::s3_client::{Connection, Server, Sink};
+use super::s3_client::{Connection, Sink};
+use super::s3_server::Server;
 use super::transfers::{ensure_bucket, share};
 use crate::CliError;
 

@@ -21,6 +21,7 @@ mod row;
 mod rows;
 mod s3;
 mod s3_client;
+mod s3_server;
 mod scratch_bucket;
 mod servers;
 mod space;

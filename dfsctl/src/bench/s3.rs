@@ -19,7 +19,7 @@ use super::contender::Contender;
 use super::interface::Interface;
 use super::row::{Operation, Row};
 use super::rows::{self, Comparison, RowArgs};
-use super::s3_client::Server;
+use super::s3_server::Server;
 use super::turn::Turn;
 use super::{machine, percentile};
 use crate::{CliError, Context, format, table};

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use dfs_types::{ErrorCode, percent};
 use http::{Method, StatusCode};
 
-use super::s3_client::{Connection, DEFAULT_REGION, Server, element};
+use super::s3_client::{Connection, element};
+use super::s3_server::{DEFAULT_REGION, Server};
 use super::turn::random_name;
 use crate::CliError;
 

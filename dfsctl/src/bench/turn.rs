@@ -239,7 +239,7 @@ mod tests {
     use bytes::Bytes;
     use http::Uri;
 
-    use super::super::s3_client::Server;
+    use super::super::s3_server::Server;
     use super::*;
 
     type Objects = Arc<Mutex<BTreeMap<String, Vec<u8>>>>;
