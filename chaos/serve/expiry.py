@@ -66,11 +66,14 @@ class Load:
         for stream in streams:
             stream.join()
 
-    def stream(self, index):
-        tls = ssl.create_default_context(cafile=self.variables["AWS_CA_BUNDLE"])
+    def connect(self, tls):
         plain = socket.create_connection((self.url.hostname, self.url.port), timeout=60)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        connection, filler = tls.wrap_socket(plain, server_hostname=self.url.hostname), os.urandom(self.size - 16)
+        return tls.wrap_socket(plain, server_hostname=self.url.hostname)
+
+    def stream(self, index):
+        tls = ssl.create_default_context(cafile=self.variables["AWS_CA_BUNDLE"])
+        connection, filler = self.connect(tls), os.urandom(self.size - 16)
         while time.monotonic() < self.began + self.seconds:
             number, unique = next(self.numbers), os.urandom(16)
             if self.rate:
@@ -84,6 +87,9 @@ class Load:
                 response += more
             assert response.startswith(b"HTTP/1.1 200"), response
             self.counts[index] += 1
+            if b"\r\nconnection: close" in response.lower():
+                connection.close()
+                connection = self.connect(tls)
 
     def signed_head(self, path):
         now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
@@ -153,6 +159,7 @@ def keeps_up(s3, size):
     for tenth in range(1, 11):
         peaks = dict.fromkeys(periods, 0)
         while True:
+            assert not load.process.exitcode, "a put has failed"
             latest = max(latest, check_small_bucket(s3))
             counts, elapsed = backlog(bucket), time.monotonic() - began
             for stage, count in counts.items():
