@@ -157,4 +157,18 @@ def more_disks_and_new_keys():
     server.stop()
 
 
-run_cases(restarts, another_user_as_pid_1, refusals, more_disks_and_new_keys)
+def two_members_leave_at_once():
+    """A recovery that ends before `serve` has noticed it looks the same."""
+    server = serve("x", "y", "z")
+    ledger = Ledger("x")
+    ledger.put()
+    server.process.send_signal(signal.SIGSTOP)
+    for name in ("main-disk3-meta", "main-disk2-meta"):
+        dfsctl("cluster members remove", name)
+    server.process.send_signal(signal.SIGCONT)
+    until("three members", lambda: len(voters()) == 3)
+    ledger.verify()
+    server.stop()
+
+
+run_cases(restarts, another_user_as_pid_1, refusals, more_disks_and_new_keys, two_members_leave_at_once)

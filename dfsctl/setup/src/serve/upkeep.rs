@@ -84,6 +84,10 @@ impl Instance {
             {
                 cluster_due = now + CLUSTER_POLL;
             }
+            // A disk gets a new member only once the former one has ended, which is a round after its removal.
+            if self.manifest.own_members().count() == 1 {
+                self.place_members();
+            }
             let has_failed_write = self
                 .disks
                 .iter()
