@@ -198,7 +198,8 @@ fn of_gateway(gateway: &v1::GatewayInfo) -> Option<Finding> {
                 gateway.cut_for_memory
             );
             let remedy = format!(
-                "raise its setting memory_bytes above {} and restart it, or add a gateway",
+                "raise its setting memory_bytes above {} and restart it, or add a gateway. Under `dfsctl serve`, set the variable \
+                 DFS_MEMORY_BYTES",
                 text::size(gateway.memory_bytes)
             );
             Some(Finding::warning("gateway_memory_low", message, remedy))
