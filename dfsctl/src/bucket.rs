@@ -402,7 +402,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Rm { name, purge_trash, countdown } => {
             if purge_trash {
                 let plan = format!(
-                    "the bucket {name} and the deleted files that it still keeps are deleted for good"
+                    "if the bucket {name} has only deleted files, this removes it, and deletes them for good"
                 );
                 countdown.announce(context, &plan).await?;
             }
@@ -443,10 +443,12 @@ async fn what_is_left(client: &Client, name: &str, purge_trash: bool) -> String 
         Some(0) => format!(
             "all files in it are deleted, and are kept for a while: `dfsctl bucket rm --purge-trash {name}` removes it with them"
         ),
-        Some(count) => format!("files in it that nobody has deleted: {count}"),
+        Some(count) => format!("files, past versions and delete markers in it: {count}"),
         None => format!("`dfsctl ls -r dfs://{name}/` shows the files in it that nobody has deleted"),
     };
-    format!("{left}. `dfsctl rm -r --purge dfs://{name}/` deletes everything in it for good")
+    format!(
+        "{left}. `dfsctl rm -r --purge dfs://{name}/` deletes for good all in it that no lock or policy protects"
+    )
 }
 
 async fn list(client: &Client, long: bool, context: &Context) -> Result<(), CliError> {

@@ -250,7 +250,7 @@ async fn removing_a_bucket_says_how_many_files_are_not_deleted() {
         shell.cluster.client.put(&format!("/bucket/{name}"), "x", Default::default()).await.unwrap();
     }
     for (name, says) in
-        [("a", "has deleted: 2"), ("b", "has deleted: 1"), ("c", "all files in it are deleted")]
+        [("a", "markers in it: 2"), ("b", "markers in it: 1"), ("c", "all files in it are deleted")]
     {
         shell.ok(&["rm", &format!("dfs://bucket/{name}")]).await;
         let said = shell.fails(4, &["bucket", "rm", "bucket"]).await;
