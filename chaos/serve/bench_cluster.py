@@ -94,6 +94,11 @@ def what_cannot_work_is_refused_before_anything_is_stored():
     assert "that are free" in dfsctl("bench cluster --space 1000T", code=1).stderr
     Path("wrong.env").write_text(Path("disk/metadata/s3.env").read_text().replace("ACCESS_KEY=", "ACCESS_KEY=x"))
     assert "SignatureDoesNotMatch" in dfsctl("bench cluster --env wrong.env", code=1).stderr
+    elsewhere = os.environ | {"AWS_ENDPOINT_URL": "http://127.0.0.1:1"}
+    assert "names another server" in dfsctl("bench cluster", code=2, env=elsewhere).stderr
+    untrusting = os.environ | CREDENTIALS
+    said = dfsctl("bench cluster --endpoint https://localhost:9000", code=1, env=untrusting).stderr
+    assert "AWS_CA_BUNDLE" in said, said
     assert_nothing_is_left()
 
 

@@ -75,11 +75,18 @@ impl ClusterBench {
             (None, None) => {
                 let loaded =
                     context.config_file().and_then(|config| Server::load(&config.with_file_name("s3.env")));
-                loaded.map_err(|error| {
-                    error.with_hint(
-                        "name the S3 server with --env FILE, or with --endpoint URL and AWS_ variables",
-                    )
-                })?
+                let hint = "name the S3 server with --env FILE, or with --endpoint URL and AWS_ variables";
+                let own = loaded.map_err(|error| error.with_hint(hint))?;
+                // Full load must not hit a server that the user has not meant.
+                let exported = std::env::var(ENDPOINT).unwrap_or_default();
+                if !exported.is_empty()
+                    && !exported.trim_end_matches('/').ends_with(&format!("://{}", own.authority))
+                {
+                    let message =
+                        format!("{ENDPOINT} names another server than this cluster's {}", own.authority);
+                    return Err(CliError::usage(message).with_hint(hint));
+                }
+                own
             }
             (Some(file), _) => {
                 let text = crate::text_file::read(file)?;

@@ -46,7 +46,14 @@ impl ScratchBucket {
 
     /// Returns the header `Server` of the response.
     pub async fn create(&self) -> Result<Option<String>, CreateError> {
-        let mut connection = self.server.connect().await.map_err(CreateError::NotCreated)?;
+        let hint = match self.server.has_tls() {
+            true => {
+                "check that an S3 server listens there with TLS. If a private CA has signed its certificate, name that CA in AWS_CA_BUNDLE"
+            }
+            false => "check that an S3 server listens there",
+        };
+        let connected = self.server.connect().await;
+        let mut connection = connected.map_err(|error| CreateError::NotCreated(error.with_hint(hint)))?;
         self.require_unused(&mut connection).await.map_err(CreateError::NotCreated)?;
         let configuration = match self.server.region() {
             DEFAULT_REGION => String::new(),
@@ -65,9 +72,12 @@ impl ScratchBucket {
                 Ok(answer.product.and_then(|product| product.to_str().ok().map(str::to_owned)))
             }
             Err(error) if answer.status.is_server_error() => Err(CreateError::Unknown(error)),
-            Err(error) => Err(CreateError::NotCreated(
-                error.with_hint("the benchmark needs S3 credentials that may create and delete a bucket"),
-            )),
+            Err(error) => Err(CreateError::NotCreated(error.with_hint(match answer.status {
+                StatusCode::FORBIDDEN => {
+                    "the benchmark needs S3 credentials that may create and delete a bucket"
+                }
+                _ => "check the scheme and the port of the endpoint, and AWS_REGION",
+            }))),
         }
     }
 
