@@ -15,11 +15,13 @@ from pathlib import Path
 from helpers import dfsctl_json, run
 from locking import EXCLUSIVE, SHARED, Program, is_granted
 from mount_cases import MIB, PATIENCE, ROUNDS, error_of, main, until
+from own_cluster import own_cluster
 from twins import calls
 from twins.clients import evict_inodes, files_below
 
 # Three pauses outlast the garbage collection of a deleted file's chunks.
 PAUSE_SECONDS = float(os.environ.get("CHAOS_PAUSE_SECONDS", "25"))
+FAST_GC = dict(DFS_BACKGROUND_MS="200", DFS_TICK_MS="200", DFS_FLOOR_LAG_MS="2000", DFS_TRASH_PERIOD_MS="1000")
 WAL_WRITER = """
 import sqlite3, sys
 database = sqlite3.connect(sys.argv[1], isolation_level=None)
@@ -67,7 +69,7 @@ def prices_in(path):
 
 def joined_parts_outlive_their_files(case):
     """cat begins with copy_file_range. The pauses can only hide a fault."""
-    dfsctl_json("bucket set", case.bucket, "--trash-retention", "0")
+    dfsctl_json("bucket set", case.bucket, "--keep", "0")
     top, parts = case.mount("mount").path, [case.draw.randbytes(300_000) for _ in range(3)]
     for number, part in enumerate(parts):
         (top / f"p{number}").write_bytes(part)
@@ -91,7 +93,7 @@ def check_copy_in_draft(case, drop_trash):
 
 
 def copy_needs_no_trash(case):
-    dfsctl_json("bucket set", case.bucket, "--trash-retention", "0")
+    dfsctl_json("bucket set", case.bucket, "--keep", "0")
     check_copy_in_draft(case, lambda _: None)
 
 
@@ -292,12 +294,14 @@ def excl_succeeds_after_delete(case):
 
 
 if __name__ == "__main__":
-    main(
-        *[copy_needs_no_trash, copy_outlives_evicted_trash],
-        *[replaced_database_gets_no_old_pages, lock_opens_no_private_file],
-        *[job_spares_new_folder, job_reads_no_new_folder, tar_stores_both_files],
-        *[wal_survives_restart, fragment_has_the_new_mode, child_of_crowded_parent_commits, header_replaces_no_file],
-        *[new_lock_file_excludes, deleted_lock_file_blocks_no_lock, pid_file_makes_no_conflict],
-        *[swapped_symlink_opens_new_target, excl_succeeds_after_delete],
-        beside=[joined_parts_outlive_their_files],
-    )
+    with own_cluster(**FAST_GC):
+        main(
+            *[copy_needs_no_trash, copy_outlives_evicted_trash],
+            *[replaced_database_gets_no_old_pages, lock_opens_no_private_file],
+            *[job_spares_new_folder, job_reads_no_new_folder, tar_stores_both_files],
+            *[wal_survives_restart, fragment_has_the_new_mode],
+            *[child_of_crowded_parent_commits, header_replaces_no_file],
+            *[new_lock_file_excludes, deleted_lock_file_blocks_no_lock, pid_file_makes_no_conflict],
+            *[swapped_symlink_opens_new_target, excl_succeeds_after_delete],
+            beside=[joined_parts_outlive_their_files],
+        )

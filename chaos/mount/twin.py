@@ -42,6 +42,7 @@ beside those of seeded.py:
     CHAOS_LOCAL           1: a local folder stands in for both mounts, which tests the oracle
 """
 
+import contextlib
 import os
 import random
 import re
@@ -51,6 +52,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from own_cluster import own_cluster
 from seeded import jobs, run_seeds, shrink
 from twins.clients import BUCKETS, Clients, LocalClients
 from twins.names import Twin
@@ -161,4 +163,5 @@ def main():
 
 
 if __name__ == "__main__":
-    main()
+    with contextlib.nullcontext() if connect is LocalClients else own_cluster():
+        main()

@@ -15,7 +15,7 @@ MOUNTS = "ab"
 BUCKETS = {
     "default": "",
     "versioned": "--versioning on",
-    "keep-0": "--trash-retention 0",
+    "keep-0": "--keep 0",
     "prefix-policy": "",
     "tag-policy": "",
 }
