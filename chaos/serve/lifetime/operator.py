@@ -267,11 +267,18 @@ class Operator:
             if step["action"] in ("start_server", "mount_disk") and self.mount_disks():
                 return
             subjects = step["targets"] or [name for other in finding["steps"] for name in other["targets"]]
+            if step["condition"] == "disk_lost" and finding["code"] == "node_waits":
+                # The finding asks for a former disk of that name, so the one that it refuses does not count.
+                subjects = [name for name in subjects if not self.has_only_mounted_disk(name)]
             if not self.holds(step["condition"], subjects):
                 continue
             if step["action"] in ("recover", "give_up_member"):
                 self.told += finding["message"]
             self.take(step)
+
+    def has_only_mounted_disk(self, server: str) -> bool:
+        mounted = self.world.bays.disks.values()
+        return all(holder in mounted for holder in self.world.holders() if server in holder.servers())
 
     def take(self, step: Json) -> None:
         action, text = step["action"], step["text"]
