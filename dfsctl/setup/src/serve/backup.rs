@@ -41,6 +41,8 @@ pub(super) struct BackupRun {
     /// The first run after this time has `--verify`.
     verify_due: Instant,
     verifies: bool,
+    /// Such a run must not replace a backup of another history, and the end of the recovery allows that.
+    was_in_recovery: bool,
     target: u32,
     has_failed: Arc<AtomicBool>,
     task: JoinHandle<()>,
@@ -78,9 +80,16 @@ impl Instance {
             }
             _ => false,
         };
+        let is_in_recovery = async || match client {
+            Some(client) => client.status().await.map_or(true, |status| status.recovery.is_some()),
+            None => true,
+        };
+        let awaits_end = |last: &BackupRun| last.was_in_recovery && last.has_failed.load(Ordering::Relaxed);
+        let may_succeed = self.backup.as_ref().is_some_and(awaits_end) && !is_in_recovery().await;
+        let retry = if may_succeed { Duration::ZERO } else { RETRY };
         let interval = if needs_old_key { Duration::ZERO } else { period };
         let is_due = |last: &BackupRun| {
-            let wait = if last.has_failed.load(Ordering::Relaxed) { RETRY } else { interval };
+            let wait = if last.has_failed.load(Ordering::Relaxed) { retry } else { interval };
             let has_new_target = last.target != number || !backup_dir(&self.disks[&number].path).exists();
             last.task.is_finished() && (last.began.elapsed() >= wait || has_new_target)
         };
@@ -92,7 +101,8 @@ impl Instance {
                 Some(last) => last.verify_due,
                 None => Instant::now(),
             };
-            self.begin_backup(number, period, verify_due);
+            let was_in_recovery = is_in_recovery().await;
+            self.begin_backup(number, period, verify_due, was_in_recovery);
         }
     }
 
@@ -108,13 +118,13 @@ impl Instance {
             }
             let _ = task.await;
         }
-        self.begin_backup(number, period, Instant::now() + DAILY);
+        self.begin_backup(number, period, Instant::now() + DAILY, false);
         if let Some(last) = self.backup.take() {
             let _ = last.task.await;
         }
     }
 
-    fn begin_backup(&mut self, number: u32, period: Duration, verify_due: Instant) {
+    fn begin_backup(&mut self, number: u32, period: Duration, verify_due: Instant, was_in_recovery: bool) {
         let began = Instant::now();
         let verifies = verify_due <= began;
         let (disk, output) = (&self.disks[&number], self.output);
@@ -152,7 +162,15 @@ impl Instance {
             }
         });
         let verify_due = if verifies { began + DAILY } else { verify_due };
-        self.backup = Some(BackupRun { began, verify_due, verifies, target: number, has_failed, task });
+        self.backup = Some(BackupRun {
+            began,
+            verify_due,
+            verifies,
+            was_in_recovery,
+            target: number,
+            has_failed,
+            task,
+        });
     }
 }
 
