@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use admission::pages::{discard, use_huge_pages, use_small_pages};
+use admission::pages::{discard, release_periodically, use_huge_pages, use_small_pages};
 use chunk_format::buffers::{self, PageAdvice};
 use dfs_types::limits::DEFAULT_RESERVE_BYTES;
 use dfs_types::{DfsError, ErrorCode, OsEntropy};
@@ -29,7 +29,7 @@ pub fn run() -> ExitCode {
 
 pub(crate) fn size_process(sizing: Sizing) {
     buffers::keep_buffers(usize::try_from(sizing.scaled(POOLED_BYTES)).unwrap_or(usize::MAX));
-    buffers::manage_pages(PageAdvice { use_huge_pages, use_small_pages, discard });
+    buffers::manage_pages(PageAdvice { use_huge_pages, use_small_pages, discard }, release_periodically);
     admission::keep_freed_memory(KEPT_MIB, Some(sizing.busy_cores()));
     transport::buffers::allow_large_buffers_for(sizing.busy_cores().into());
 }

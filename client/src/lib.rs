@@ -100,9 +100,9 @@ pub type Result<T> = std::result::Result<T, DfsError>;
 /// Lets this process pool up to so many bytes of chunk buffers, those in use included. Without a call, none are pooled. A thread
 /// gives buffers back to the system when they were not used for 30 to 60 seconds.
 pub fn keep_buffers(bytes: usize) {
-    use admission::pages::{discard, use_huge_pages, use_small_pages};
+    use admission::pages::{discard, release_periodically, use_huge_pages, use_small_pages};
     use chunk_format::buffers::{self, PageAdvice};
 
     buffers::keep_buffers(bytes);
-    buffers::manage_pages(PageAdvice { use_huge_pages, use_small_pages, discard });
+    buffers::manage_pages(PageAdvice { use_huge_pages, use_small_pages, discard }, release_periodically);
 }

@@ -11,6 +11,16 @@ enum Advice {
     Discard,
 }
 
+/// Starts the thread that gives pages back. If that fails, a pool keeps its buffers, within its limit.
+pub fn release_periodically(period: std::time::Duration, release: fn()) {
+    let _ = std::thread::Builder::new().name("buffer-pool".into()).spawn(move || {
+        loop {
+            std::thread::sleep(period);
+            release();
+        }
+    });
+}
+
 /// Asks for transparent huge pages. One fault then replaces 512.
 pub fn use_huge_pages(memory: &mut [MaybeUninit<u8>]) {
     advise(aligned(memory), Advice::HugePages);

@@ -45,16 +45,13 @@ pub fn keep_buffers(bytes: usize) {
     pool().most_bytes = (bytes as u64).min(MAX_POOL_BYTES) as usize;
 }
 
-/// Gives long buffers huge pages, and starts a thread that releases unused buffers. Only the first call in a process counts.
-pub fn manage_pages(advice: PageAdvice) {
+/// Gives long buffers huge pages, and has `repeat` call what releases unused buffers, once in each period. Only the first call in a
+/// process counts.
+pub fn manage_pages(advice: PageAdvice, repeat: fn(Duration, fn())) {
     if PAGES.set(advice).is_ok() {
-        // Without the thread the pool keeps its buffers, within its limit.
-        let _ = std::thread::Builder::new().name("buffer-pool".into()).spawn(|| {
-            loop {
-                std::thread::sleep(PERIOD);
-                let unused = pool().end_period();
-                unused.into_iter().for_each(Slot::release);
-            }
+        repeat(PERIOD, || {
+            let unused = pool().end_period();
+            unused.into_iter().for_each(Slot::release);
         });
     }
 }
