@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::Scenario;
+use super::{Scenario, amount};
 use crate::cluster::{binaries, checked};
 use crate::faults::{clock, needs};
 use crate::scenario::Tier;
@@ -137,7 +137,7 @@ pub const EMPTIED_BUCKET: Scenario = Scenario {
     about: "A bucket with a large trash is deleted in one request and made again at once. The leader is killed during the purge, \
             and all chunks go that no other bucket has.",
     run: |_| {
-        let files = super::amount("CHAOS_DELETED_FILES", 3000, 100_000);
+        let files = amount("CHAOS_DELETED_FILES", 3000, 100_000);
         run_script_with("emptied_bucket.py", &[("CHAOS_DELETED_FILES", files.to_string())])
     },
     ..Scenario::DEFAULT
