@@ -136,7 +136,8 @@ async fn a_holder_commits_a_large_upload_only_while_the_grant_holds() {
     server.stop().await;
 }
 
-/// A page that ended at its bound on rows had the last of them in its cursor, in hex, also if that was a deleted file.
+/// A cursor names the last row that its page examined, so no page may end among deleted files. The name index skips them.
+/// `find.rs` and `published.rs` test the sealed cursors of the calls that do end there.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_cursor_of_a_list_does_not_name_a_deleted_file() {
     const FILES: u32 = 500;
@@ -158,12 +159,7 @@ async fn the_cursor_of_a_list_does_not_name_a_deleted_file() {
         admin.rename_prefix(rename).await.unwrap();
     }
     let first = reader.list(list("mine/")).await.unwrap().into_inner();
-    assert!(first.entries.is_empty() && !first.next_cursor.is_empty());
-    assert!(!first.next_cursor.contains(&dfs_types::ids::hex(b"dismissal")), "{}", first.next_cursor);
-    let next = |prefix: &str| v1::ListRequest { cursor: first.next_cursor.clone(), ..list(prefix) };
-    assert_eq!(reader.list(next("mine/")).await.unwrap().into_inner().entries.len(), FILES as usize);
-    // Otherwise the results under other prefixes would tell where it points.
-    assert_eq!(code(reader.list(next("mine/1")).await), ErrorCode::InvalidArgument);
+    assert_eq!((first.entries.len(), first.next_cursor.as_str()), (FILES as usize, ""));
     server.stop().await;
 }
 
