@@ -77,7 +77,7 @@ pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;
 pub use config::Config;
-pub use dfs_proto::v1;
+pub use dfs_proto::{serials, v1};
 pub use dfs_types::{ChunkKey, DfsError, DfsPath, ErasureCode, ErrorCode, FileId, LeaseId, Tags, UploadId};
 pub use get::{
     ChallengeOutcome, ChallengedCopy, ChunkCache, LeafProver, NodePossession, PinnedFile, PossessionReport,

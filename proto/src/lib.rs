@@ -39,6 +39,7 @@ pub mod put;
 mod redaction;
 mod restore;
 mod scrub;
+pub mod serials;
 #[cfg(feature = "grpc")]
 pub mod signed;
 #[cfg(feature = "grpc")]

@@ -247,7 +247,10 @@ mod tests {
             let kind = FileChangeKind::Delete.into();
             window.add(FileChange { key: (*key).to_owned(), kind, ..Default::default() });
         }
-        let entries = files.iter().map(|file| ListEntry { kind: Some(Kind::File(file.clone())) }).collect();
+        let entries = files
+            .iter()
+            .map(|file| ListEntry { kind: Some(Kind::File(file.clone())), ..Default::default() })
+            .collect();
         let next_cursor = if more { "more" } else { "" }.to_owned();
         let (page, candidates) =
             window.join(ListPage { entries, next_cursor, ..Default::default() }, 7).unwrap();

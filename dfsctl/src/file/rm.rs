@@ -89,7 +89,7 @@ async fn is_empty_folder(client: &Client, address: &Address) -> Result<bool, Cli
     let entries: Vec<v1::ListEntry> = client.list_all(listing).take(2).try_collect().await?;
     Ok(matches!(
         &entries[..],
-        [v1::ListEntry { kind: Some(v1::list_entry::Kind::File(info)) }]
+        [v1::ListEntry { kind: Some(v1::list_entry::Kind::File(info)), .. }]
             if is_folder_marker(info) && info.path == address.path()
     ))
 }

@@ -604,7 +604,7 @@ impl Run {
                 query::Listed::File { key, head } => {
                     (key.clone(), head.file_id.to_vec(), (!head.deleted).then_some(head.version))
                 }
-                query::Listed::CommonPrefix(_) => unreachable!("no delimiter"),
+                query::Listed::CommonPrefix { .. } => unreachable!("no delimiter"),
             })
             .collect();
         let expected: Vec<(String, Vec<u8>, Option<u64>)> = self

@@ -26,9 +26,14 @@ async fn a_search_goes_on_from_a_cursor_of_its_own_prefix() {
         limit: 1,
     };
     let first = admin.find_names(request("d/", "")).await.unwrap().into_inner();
-    assert_eq!(first.entries, [v1::ListEntry { kind: Some(Kind::CommonPrefix("d/Tax/".into())) }]);
+    assert_eq!(
+        first.entries,
+        [v1::ListEntry { kind: Some(Kind::CommonPrefix("d/Tax/".into())), marker_serial: 0 }]
+    );
     let second = admin.find_names(request("d/", &first.next_cursor)).await.unwrap().into_inner();
-    let [v1::ListEntry { kind: Some(Kind::File(file)) }] = &second.entries[..] else { panic!("{second:?}") };
+    let [v1::ListEntry { kind: Some(Kind::File(file)), .. }] = &second.entries[..] else {
+        panic!("{second:?}")
+    };
     assert_eq!((file.path.as_str(), file.size), ("/data/d/my tax.txt", 12));
     assert_eq!((first.searched + second.searched, second.next_cursor.as_str()), (3, ""));
     for foreign in [request("e/", &first.next_cursor), request("d/", "?")] {

@@ -138,7 +138,7 @@ impl Shared {
                 None => (path[root.len()..].to_owned(), list_entry::Kind::File(info)),
             };
             if entries.last().is_none_or(|(last, _)| *last != name) {
-                entries.push((name, ListEntry { kind: Some(kind) }));
+                entries.push((name, ListEntry { kind: Some(kind), ..Default::default() }));
             }
         }
         let after = if request.cursor == "start" { "" } else { &request.cursor[1..] };

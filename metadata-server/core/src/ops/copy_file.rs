@@ -12,7 +12,7 @@ use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::forms::{self, Check};
-use crate::rules::versions::{self, Target, install, policy_for, unused_id};
+use crate::rules::versions::{self, Target, install, installed_serial, policy_for, unused_id};
 use crate::rules::{access_lists, buckets, edits, features, locks, manifests, tags, versioning};
 
 pub(super) fn check(c: &v1::CopyFile) -> Check {
@@ -88,6 +88,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
         copies: wanted,
         target: wanted,
         own_id: versioning::gives_ids(&bucket),
+        serial: installed_serial(ctx, file_id)?,
         ..Default::default()
     })
 }

@@ -194,7 +194,7 @@ fn bring_back(
         versions::forget_expiry(ctx, bucket_id, row.expires_ms, file_id, older)?;
         usage::remove(ctx, kept_as(&row), &Content::of(bucket_id, file_id, older, &row))?;
         (row.expires_ms, row.protected, row.shared_bytes) = (0, false, 0);
-        version_times::revive(ctx, &mut row)?;
+        version_times::revive(ctx, file_id, &mut row)?;
         // An import knows its versions by their origin.
         if row.origin.is_none() {
             version_times::arrive(ctx, &mut row)?;

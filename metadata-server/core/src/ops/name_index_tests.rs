@@ -95,7 +95,7 @@ impl Case {
         let kv = CountedKv { kv: &self.world.kv, rows: Cell::default() };
         let page =
             query::system::list(&kv, self.id(), &ListParams { delimiter, limit, ..Default::default() });
-        let name = |(Listed::File { key: name, .. } | Listed::CommonPrefix(name))| name;
+        let name = |(Listed::File { key: name, .. } | Listed::CommonPrefix { prefix: name, .. })| name;
         (page.unwrap().entries.into_iter().map(name).collect(), kv.rows.get())
     }
 

@@ -30,9 +30,10 @@ use crate::rows::heads::Heads;
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7};
 use crate::rules::forms::{self, Check};
+use crate::rules::serials::{self, Arrival};
 use crate::rules::versions::{
-    self, Target, check_version, detach, drop_version, file_of, head_for, install, mark, nth_unused_id,
-    policy_for,
+    self, Target, check_version, detach, drop_version, file_of, head_for, install_renamed, mark,
+    nth_unused_id, policy_for,
 };
 use crate::rules::{
     access_lists, bound_links, buckets, edits, file_locks, manifests, opened_versions, published, saves,
@@ -143,6 +144,8 @@ fn move_file(
             }
             row.written_ms = ctx.clock.cluster_ms;
             reseal(ctx, c, &mut row)?;
+            let arrival = Arrival { replaced: None, renamed: Some(&head), edit: c.edit.as_deref() };
+            serials::assign(ctx, file_id, arrival, &mut row)?;
             if version_times::are_recorded(ctx)? {
                 version_times::arrive(ctx, &mut row)?;
                 head = head_for(file_id, &file, version, &row);
@@ -162,7 +165,7 @@ fn move_file(
         }
         ctx.put::<Heads>(&(bucket_id, Tail(c.to.clone())), &head);
     }
-    Ok(v1::CommandResult { file_id: id, version, ..Default::default() })
+    Ok(v1::CommandResult { file_id: id, version, serial: head.serial, ..Default::default() })
 }
 
 /// An edit brings the type and the metadata that the file has under its new name.
@@ -240,7 +243,7 @@ fn write_over(
         if_version: c.if_to_version,
         edit: edit.as_ref(),
     };
-    let file_id = install(ctx, &target, &row)?;
+    let file_id = install_renamed(ctx, &target, &row, head)?;
     let position = ctx.position;
     if index.is_some() {
         let key = (file_id, Newest(position));
@@ -260,6 +263,7 @@ fn write_over(
         file_id: file_id.to_vec().into(),
         version: position,
         own_id: versioning::gives_ids(bucket),
+        serial: versions::installed_serial(ctx, file_id)?,
         ..Default::default()
     })
 }

@@ -74,7 +74,9 @@ pub fn bucket_versions(
         for listed in page.entries {
             match listed {
                 Listed::File { key, head } => found.add(&key, &head)?,
-                Listed::CommonPrefix(prefix) => found.entries.push(ListedVersion::CommonPrefix(prefix)),
+                Listed::CommonPrefix { prefix, .. } => {
+                    found.entries.push(ListedVersion::CommonPrefix(prefix))
+                }
             }
             if found.entries.len() > limit {
                 break;

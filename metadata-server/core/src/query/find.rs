@@ -78,7 +78,9 @@ impl Authorized<Listing> {
                     };
                     if !last_key.starts_with(&key[..end]) && wanted.matches(folder) {
                         // The keys of a folder are adjacent, so this is its first one.
-                        found.entries.push(Listed::CommonPrefix(key[..end].to_owned()));
+                        found
+                            .entries
+                            .push(Listed::CommonPrefix { prefix: key[..end].to_owned(), marker_serial: 0 });
                     }
                 }
                 if is_match {
@@ -161,7 +163,7 @@ mod tests {
                 )
                 .unwrap();
             keys.extend(page.entries.into_iter().map(|entry| match entry {
-                Listed::File { key, .. } | Listed::CommonPrefix(key) => key,
+                Listed::File { key, .. } | Listed::CommonPrefix { prefix: key, .. } => key,
             }));
             (calls, next) = (calls + 1, page.next);
         }

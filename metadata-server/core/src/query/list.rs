@@ -45,8 +45,15 @@ pub struct ListParams<'a> {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Listed {
-    File { key: String, head: v1::HeadRow },
-    CommonPrefix(String),
+    File {
+        key: String,
+        head: v1::HeadRow,
+    },
+    /// `marker_serial` is that of the live file whose key is the prefix, or 0.
+    CommonPrefix {
+        prefix: String,
+        marker_serial: u64,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -122,7 +129,9 @@ fn list_bounded(
             }
             if let Some(common) = fold(&key, params) {
                 from = rows::successor(&rows::key_bytes::<Heads>(&(bucket, Tail(common.to_owned()))));
-                page.entries.push(Listed::CommonPrefix(common.to_owned()));
+                // A marker is the first key of its folder.
+                let marker_serial = if common == key && !head.deleted { head.serial() } else { 0 };
+                page.entries.push(Listed::CommonPrefix { prefix: common.to_owned(), marker_serial });
                 folded = true;
             } else {
                 page.entries.push(Listed::File { key, head });
@@ -264,7 +273,7 @@ mod tests {
     fn words(page: &ListPage) -> Vec<String> {
         let word = |entry: &Listed| match entry {
             Listed::File { key, .. } => key.clone(),
-            Listed::CommonPrefix(prefix) => format!("{prefix}*"),
+            Listed::CommonPrefix { prefix, .. } => format!("{prefix}*"),
         };
         page.entries.iter().map(word).collect()
     }

@@ -60,7 +60,7 @@ pub fn public_files(
     for entry in page.entries {
         let (key, head) = match entry {
             Listed::File { key, head } => (key, head),
-            Listed::CommonPrefix(below) => {
+            Listed::CommonPrefix { prefix: below, .. } => {
                 keys.extend(reads_all(&below)?.then_some(below));
                 continue;
             }

@@ -9,13 +9,14 @@ use dfs_proto::v1::{self, FileChangeCause, FileChangeKind};
 use dfs_types::{BucketId, FileId, UploadId};
 use prost::Message as _;
 
-use super::features::{self, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11};
+use super::features::{self, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, RELEASE_0_12};
 use super::feed_events;
 use super::versions::bucket_of;
 use crate::kv::{KvRead, WriteSet};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::feed::{FeedEntries, Feeds};
 use crate::rows::files::Files;
+use crate::rows::folder_moves::FolderMoves;
 use crate::rows::heads::Heads;
 use crate::rows::uploads::Uploads;
 use crate::rows::{self, RowError, Tail};
@@ -42,8 +43,11 @@ pub(crate) fn record(
     if level < RELEASE_0_9 {
         return Ok(());
     }
-    let mut changed =
-        if sets_attributes { changed_attributes(ctx, result)? } else { changed_heads(ctx, before)? };
+    let mut changed = if sets_attributes {
+        changed_attributes(ctx, result, level)?
+    } else {
+        changed_heads(ctx, before, level)?
+    };
     let mut events = BTreeMap::new();
     if level >= RELEASE_0_10 {
         // Commands that have such events are about one bucket.
@@ -58,6 +62,8 @@ pub(crate) fn record(
         changes.sort_by_key(|change| change.kind() != FileChangeKind::Delete);
         let (address, source) =
             if level >= RELEASE_0_10 { feed_events::source(ctx, bucket)? } else { Default::default() };
+        let (from_folder_bytes, to_folder_bytes) =
+            if level >= RELEASE_0_12 { renamed_folder(before, bucket, kind)? } else { (0, 0) };
         let entry = v1::FeedEntryRow {
             changes,
             cause: cause(before, kind)?.into(),
@@ -68,6 +74,8 @@ pub(crate) fn record(
             address,
             source,
             by_link: level >= RELEASE_0_11 && ctx.has_link(),
+            from_folder_bytes,
+            to_folder_bytes,
         };
         let mut feed = load(ctx, bucket)?;
         feed.newest = ctx.position;
@@ -128,7 +136,7 @@ pub(crate) fn changed_names(
     })
 }
 
-fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, RowError> {
+fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead, level: u32) -> Result<ChangesByBucket, RowError> {
     let mut changed = ChangesByBucket::new();
     for (key, value) in rows::written::<Heads>(ctx.writes()) {
         let (name, new) = match value {
@@ -142,18 +150,29 @@ fn changed_heads(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<ChangesByBucket, 
             (None, true) => continue,
             (Some(old), true) => (
                 FileChangeKind::Delete,
-                v1::HeadRow { file_id: old.file_id, size: 0, sealed_etag: Bytes::new(), ..new },
+                v1::HeadRow {
+                    serial: old.serial,
+                    born_unix_ms: old.born_unix_ms(),
+                    file_id: old.file_id,
+                    size: 0,
+                    sealed_etag: Bytes::new(),
+                    ..new
+                },
             ),
             (Some(old), false) if (&old.file_id, old.version) == (&new.file_id, new.version) => continue,
             (_, false) => (FileChangeKind::Put, new),
         };
-        changed.entry(name.0).or_default().push(head_change(name.1, kind, head));
+        changed.entry(name.0).or_default().push(head_change(name.1, kind, head, level));
     }
     Ok(changed)
 }
 
 /// Only those of a current version count.
-fn changed_attributes(ctx: &Ctx<'_>, result: &v1::CommandResult) -> Result<ChangesByBucket, Fault> {
+fn changed_attributes(
+    ctx: &Ctx<'_>,
+    result: &v1::CommandResult,
+    level: u32,
+) -> Result<ChangesByBucket, Fault> {
     let file = ctx.must_get::<Files>(&FileId::from_slice(&result.file_id)?)?;
     let name = (bucket_of(&file)?, Tail(file.key));
     let is_changed = |head: &v1::HeadRow| {
@@ -161,14 +180,39 @@ fn changed_attributes(ctx: &Ctx<'_>, result: &v1::CommandResult) -> Result<Chang
     };
     let head = ctx.get::<Heads>(&name)?.filter(is_changed);
     Ok(head
-        .map(|head| (name.0, vec![head_change(name.1, FileChangeKind::Attributes, head)]))
+        .map(|head| (name.0, vec![head_change(name.1, FileChangeKind::Attributes, head, level)]))
         .into_iter()
         .collect())
 }
 
-fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow) -> v1::HeadChange {
-    let v1::HeadRow { file_id, version, size, sealed_etag, marker, own_id, .. } = head;
-    v1::HeadChange { key, kind: kind.into(), file_id, version, size, sealed_etag, marker, own_id }
+fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow, level: u32) -> v1::HeadChange {
+    // A change has no creation time to derive it from.
+    let born_unix_ms = if level >= RELEASE_0_12 { head.born_unix_ms() } else { 0 };
+    let v1::HeadRow { file_id, version, size, sealed_etag, marker, own_id, serial, .. } = head;
+    v1::HeadChange {
+        key,
+        kind: kind.into(),
+        file_id,
+        version,
+        size,
+        sealed_etag,
+        marker,
+        own_id,
+        serial,
+        born_unix_ms,
+    }
+}
+
+/// The lengths of the old and the new prefix, if the command renames a folder or a page of one. Each change has its prefix in its
+/// key, so a reader learns no name from a change that it is not shown.
+fn renamed_folder(before: &dyn KvRead, bucket: BucketId, kind: &Kind) -> Result<(u32, u32), RowError> {
+    let lengths = |from: &str, to: &str| (from.len() as u32, to.len() as u32);
+    Ok(match kind {
+        Kind::RenamePrefix(c) => lengths(&c.from, &c.to),
+        Kind::AdvanceFolderMove(c) => rows::get::<FolderMoves>(before, &(bucket, c.move_id))?
+            .map_or((0, 0), |row| lengths(&row.from, &row.to)),
+        _ => (0, 0),
+    })
 }
 
 fn cause(before: &dyn KvRead, kind: &Kind) -> Result<FileChangeCause, Fault> {

@@ -75,12 +75,19 @@ fn deleted(
         let covers_nothing = result.marker && changes.is_empty();
         return Ok((bucket, Vec::from_iter(covers_nothing.then(|| event(Event::DeleteMarker, version)))));
     }
+    let dropped = match c.version {
+        Some(_) => {
+            rows::get::<Versions>(before, &(FileId::from_slice(&result.file_id)?, Newest(result.version)))?
+        }
+        None => None,
+    };
+    (version.serial, version.born_unix_ms) =
+        dropped.as_ref().map_or((0, 0), |row| (row.serial, row.born_unix_ms));
     let is_shown = if c.version.is_none() {
         false
     } else if has_versions(&ctx.must_get::<Buckets>(&bucket)?) {
-        let name = (FileId::from_slice(&result.file_id)?, Newest(result.version));
         // S3 does not show what is in the trash.
-        rows::get::<Versions>(before, &name)?.is_some_and(|row| row.expires_ms == 0)
+        dropped.is_some_and(|row| row.expires_ms == 0)
     } else {
         // An older version is current again. Without a version id the event would say that the key is gone.
         version.own_id = true;
@@ -107,6 +114,8 @@ fn expired(
                 file_id: head.file_id,
                 version: due.version,
                 own_id: row.own_id,
+                serial: row.serial,
+                born_unix_ms: row.born_unix_ms,
                 ..Default::default()
             };
             events.push(event(Event::Expire, version));
@@ -137,6 +146,8 @@ fn changed(ctx: &Ctx<'_>, result: &v1::CommandResult, kinds: Vec<Event>) -> Resu
         size: row.size,
         sealed_etag: row.sealed_etag,
         own_id: row.own_id,
+        serial: row.serial,
+        born_unix_ms: row.born_unix_ms,
         ..Default::default()
     };
     Ok((bucket, kinds.into_iter().map(|kind| event(kind, version.clone())).collect()))

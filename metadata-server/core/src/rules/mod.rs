@@ -50,6 +50,7 @@ pub(crate) mod replacement;
 pub(crate) mod requests;
 pub(crate) mod roster;
 pub(crate) mod saves;
+pub(crate) mod serials;
 pub(crate) mod shared_bytes;
 pub(crate) mod shared_folders;
 pub(crate) mod shares;

@@ -7,6 +7,7 @@ use dfs_proto::v1;
 use dfs_types::FileId;
 
 use super::features::RELEASE_0_10;
+use super::serials::{self, Arrival};
 use super::shares;
 use crate::ops::ctx::Ctx;
 use crate::rows::RowError;
@@ -42,8 +43,11 @@ pub(crate) fn replace(ctx: &mut Ctx<'_>, file_id: FileId, version: u64) -> Resul
     Ok(())
 }
 
-/// An older version is current again. The caller writes the row.
-pub(crate) fn revive(ctx: &Ctx<'_>, row: &mut v1::VersionRow) -> Result<(), RowError> {
+/// An older version is current again, as a new file. The caller writes the row.
+pub(crate) fn revive(ctx: &Ctx<'_>, file_id: FileId, row: &mut v1::VersionRow) -> Result<(), RowError> {
+    if !row.marker {
+        serials::assign(ctx, file_id, Arrival::default(), row)?;
+    }
     if are_recorded(ctx)? {
         let from_unix_ms = row.displaced.map_or(row.replaced_unix_ms, |span| span.from_unix_ms);
         row.displaced = Some(v1::TimeSpan { from_unix_ms, until_unix_ms: ctx.unix_ms });

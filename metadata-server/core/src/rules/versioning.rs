@@ -187,6 +187,8 @@ pub(crate) fn delete_with_origin(
         owner: ctx.caller.to_vec().into(),
         unix_ms: ctx.unix_ms,
         written_ms: versions::written_ms(ctx)?,
+        serial: head.map_or(0, |head| head.serial),
+        born_unix_ms: head.map_or(0, |head| head.born_unix_ms),
         ..Default::default()
     };
     let version = ctx.position;
@@ -233,7 +235,7 @@ pub(crate) fn drop_one(
         Some(((_, Newest(past)), ())) => {
             // It keeps its time, as in S3.
             let mut row = take_from_past(ctx, file_id, past)?;
-            version_times::revive(ctx, &mut row)?;
+            version_times::revive(ctx, file_id, &mut row)?;
             let file = ctx.must_get::<Files>(&file_id)?;
             shared_bytes::unshare(ctx, &file, (file_id, Newest(past)), &mut row, u64::MAX)?;
             ctx.put::<Versions>(&(file_id, Newest(past)), &row);

@@ -11,6 +11,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId, NULL_VERSION, PrincipalId
 
 use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
+use super::serials::{self, Arrival};
 use super::usage::{self, Content, Part};
 use super::{edits, imports, locks, lower, published, shared_bytes, versioning};
 use crate::authz::{self, AccessRequest};
@@ -135,6 +136,8 @@ pub(crate) fn head_for(
         attributes_position: row.attributes_position,
         moved: row.moved,
         by_link: row.by_link,
+        serial: row.serial,
+        born_unix_ms: row.born_unix_ms,
     }
 }
 
@@ -148,6 +151,8 @@ pub(crate) fn delete_marker(ctx: &Ctx<'_>, head: &v1::HeadRow) -> v1::HeadRow {
         unix_ms: ctx.unix_ms,
         owner: ctx.caller.to_vec().into(),
         created_unix_ms: head.created_unix_ms,
+        serial: head.serial,
+        born_unix_ms: head.born_unix_ms,
         ..Default::default()
     }
 }
@@ -195,6 +200,26 @@ pub(crate) fn install_with_origin(
     target: &Target<'_>,
     row: &v1::VersionRow,
     origin: Option<v1::Origin>,
+) -> Result<FileId, Fault> {
+    install_version(ctx, target, row, origin, None)
+}
+
+/// The same for a version that a rename brings. `source` is the head of its old name.
+pub(crate) fn install_renamed(
+    ctx: &mut Ctx<'_>,
+    target: &Target<'_>,
+    row: &v1::VersionRow,
+    source: &v1::HeadRow,
+) -> Result<FileId, Fault> {
+    install_version(ctx, target, row, None, Some(source))
+}
+
+fn install_version(
+    ctx: &mut Ctx<'_>,
+    target: &Target<'_>,
+    row: &v1::VersionRow,
+    origin: Option<v1::Origin>,
+    renamed: Option<&v1::HeadRow>,
 ) -> Result<FileId, Fault> {
     let name = (target.bucket_id, Tail(target.key.to_owned()));
     let old = ctx.get::<Heads>(&name)?;
@@ -249,6 +274,7 @@ pub(crate) fn install_with_origin(
         shares_with_previous: false,
         ..row.clone()
     };
+    serials::assign(ctx, file_id, Arrival { replaced: old.as_ref(), renamed, edit }, &mut row)?;
     if let Some((edited, edit)) =
         old.as_ref().filter(|old| !old.deleted).zip(edit.filter(|edit| edit.inherits))
     {
@@ -274,6 +300,11 @@ pub(crate) fn install_with_origin(
         versioning::replace(ctx, target.bucket_id, target.bucket, file_id, &old)?;
     }
     Ok(file_id)
+}
+
+/// The stored serial of the version that this command has installed.
+pub(crate) fn installed_serial(ctx: &Ctx<'_>, file_id: FileId) -> Result<u64, RowError> {
+    Ok(ctx.must_get::<Versions>(&(file_id, Newest(ctx.position)))?.serial)
 }
 
 /// The current version of a file in a bucket without versioning gets the command's position as its number. The caller writes the

@@ -1,5 +1,6 @@
 //! ListChanges: one page of a feed.
 
+use dfs_proto::serials;
 use dfs_proto::v1::{self, FileChangeKind};
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketName, DfsError, ErrorCode};
@@ -98,6 +99,9 @@ pub(crate) fn read_page(
                 writer: writer.clone(),
                 by_link: entry.by_link,
                 unix_ms: entry.unix_ms,
+                serial: serials::or_derived(head.serial, &head.file_id),
+                born_unix_ms: head.born_unix_ms,
+                folder_bytes: entry.folder_bytes(head.kind()),
             })
         };
         let shown = entry.changes.iter().map(&mut show).collect::<Result<Vec<_>, _>>()?;

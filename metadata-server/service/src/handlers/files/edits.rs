@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
-use dfs_proto::v1;
+use dfs_proto::{serials, v1};
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, media_types};
 use metadata_core::apply::{RELEASE_0_11, require_level};
 use metadata_core::authz::{Authorized, S3Action};
@@ -55,6 +55,19 @@ impl Inheritance {
     }
 }
 
+/// 0 without a seed. The seed itself stays out of the log.
+fn seeded_serial(edit: &v1::Edit) -> Result<u64, DfsError> {
+    if edit.seed.is_empty() {
+        return Ok(0);
+    }
+    let seed = edit.seed.as_ref().try_into().map_err(|_| {
+        let message =
+            format!("the seed of an edit has {} bytes, not {}", serials::SEED_BYTES, edit.seed.len());
+        DfsError::new(ErrorCode::InvalidArgument, message)
+    })?;
+    Ok(serials::of_seed(seed))
+}
+
 impl Session {
     /// For a caller who may write to `path`. None: the write is no edit, or the cluster is below feature level 11.
     pub(crate) fn inheritance(
@@ -81,6 +94,8 @@ impl Session {
             inherits: row.is_some(),
             writer_id: edit.writer_id.clone(),
             shared_bytes: 0,
+            serial: seeded_serial(edit)?,
+            keeps_target_serial: edit.keeps_target_serial,
         };
         Ok(Some(Inheritance {
             facts: Box::new(facts),

@@ -27,8 +27,12 @@ impl Session {
         let (mut names, mut etags) = (OwnerNames::new(view), Etags::of(self, bucket));
         let mut digests = BytesMut::with_capacity(page.len() * DIGEST_BYTES);
         for listed in page {
+            let marker_serial = match listed {
+                Listed::CommonPrefix { marker_serial, .. } => marker_serial,
+                Listed::File { .. } => 0,
+            };
             let kind = match listed {
-                Listed::CommonPrefix(prefix) => v1::list_entry::Kind::CommonPrefix(prefix),
+                Listed::CommonPrefix { prefix, .. } => v1::list_entry::Kind::CommonPrefix(prefix),
                 Listed::File { key, head } => v1::list_entry::Kind::File(v1::FileInfo {
                     path: path_in(name, &key),
                     owner_name: if is_stranger { String::new() } else { names.of(&head.owner)? },
@@ -37,6 +41,8 @@ impl Session {
                         true => String::new(),
                         false => query::version_id(bucket, head.own_id, head.version),
                     },
+                    serial: head.serial(),
+                    born_unix_ms: head.born_unix_ms(),
                     file_id: head.file_id,
                     version: head.version,
                     size: head.size,
@@ -56,7 +62,7 @@ impl Session {
                     ..Default::default()
                 }),
             };
-            entries.push(v1::ListEntry { kind: Some(kind) });
+            entries.push(v1::ListEntry { kind: Some(kind), marker_serial });
         }
         Ok(entries)
     }

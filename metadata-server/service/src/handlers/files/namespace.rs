@@ -365,6 +365,7 @@ impl Session {
     fn info_after(&self, path: &DfsPath, result: v1::CommandResult) -> Result<v1::FileInfo, DfsError> {
         let view = self.local()?;
         let version_id = if result.own_id { result.version.to_string() } else { String::new() };
+        let serial = dfs_proto::serials::or_derived(result.serial, &result.file_id);
         match query::find_by_path(&view, self.viewer()?, path, None, Action::Read) {
             Ok(found) if found.version == result.version && found.row.is_some() => {
                 self.full_info(&view, &found, result.position)
@@ -375,6 +376,7 @@ impl Session {
                 version: result.version,
                 position: result.position,
                 version_id,
+                serial,
                 ..Default::default()
             }),
             Err(_) => Ok(v1::FileInfo {
@@ -383,6 +385,7 @@ impl Session {
                 version: result.version,
                 position: result.position,
                 version_id,
+                serial,
                 ..Default::default()
             }),
         }

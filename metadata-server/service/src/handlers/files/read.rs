@@ -7,7 +7,7 @@ use chunk_format::customer_key;
 use chunk_format::keys::VersionBinding;
 use chunk_format::page::open_page;
 use chunk_format::root::open_root;
-use dfs_proto::v1;
+use dfs_proto::{serials, v1};
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, Secret, UploadId};
 use metadata_core::authz::{Action, Authorized};
@@ -39,7 +39,12 @@ struct OpenedVersion {
 pub(crate) fn clear_info(found: &FileView, position: u64) -> v1::FileInfo {
     let (row, marker) = (found.row.as_ref(), found.marker.as_ref());
     let owner = row.map(|row| &row.owner).or(marker.map(|marker| &marker.owner));
+    let stored = row.map(|row| (row.serial, row.born_unix_ms));
+    let (serial, born_unix_ms) =
+        stored.or(marker.map(|marker| (marker.serial, marker.born_unix_ms))).unwrap_or_default();
     v1::FileInfo {
+        serial: serials::or_derived(serial, found.file_id.as_bytes()),
+        born_unix_ms: serials::born_or_created(born_unix_ms, found.file.created_unix_ms),
         file_id: found.file_id.to_vec().into(),
         path: path_of(found),
         version: found.version,

@@ -67,6 +67,8 @@ impl Session {
                         deleted: row.marker,
                         moved: row.moved,
                         by_link: row.by_link,
+                        serial: dfs_proto::serials::or_derived(row.serial, file_id.as_bytes()),
+                        born_unix_ms: row.born_unix_ms,
                         position,
                         etag: etags.open(&row.sealed_etag)?,
                         // S3 names the only version of a file `null` in a bucket without versioning too.
@@ -79,7 +81,7 @@ impl Session {
                     })
                 }
             };
-            entries.push(v1::ListEntry { kind: Some(kind) });
+            entries.push(v1::ListEntry { kind: Some(kind), ..Default::default() });
         }
         if request.with_metadata {
             self.add_metadata(view, &listing, &mut entries, true)?;
