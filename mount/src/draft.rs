@@ -18,17 +18,27 @@ use crate::store::{Labels, Lease, Object};
 
 const MAX_LINE_BYTES: u64 = 1 << 20;
 
+/// Where the commit goes. What is new to the format becomes a field of this, because an older release would cut the journal off
+/// at a record that it does not know.
+#[derive(Default, Serialize, Deserialize)]
+pub(crate) struct Target {
+    pub key: String,
+    /// The version that the commit must find there.
+    pub if_version: u64,
+    /// That the commit carries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease: Option<Lease>,
+    /// None: they stay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub labels: Option<Labels>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_crash_safe: bool,
+}
+
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Record {
-    /// Where the commit goes, and the version that it must find there.
-    Target {
-        key: String,
-        if_version: u64,
-        /// That the commit carries. A field, because an older release would cut the journal off at a record that it does not know.
-        #[serde(default, skip_serializing_if = "Option::is_none")]
-        lease: Option<Lease>,
-    },
+    Target(Target),
     /// The file is the first `bytes` of this version. Only before any write.
     Inherit {
         base: Option<Object>,
@@ -61,6 +71,9 @@ pub(crate) struct Journal {
     pub key: String,
     pub if_version: u64,
     pub lease: Option<Lease>,
+    /// Its program recovers from a stop after any write, so it counts as whole.
+    pub is_crash_safe: bool,
+    /// A version of this file, or its staged fragment. In a spool of 1.0.0-rc.1 it can be the source of a copy.
     pub base: Option<Object>,
     /// So many bytes at the start are those of `base`, unless they were written. Other unwritten bytes are zero.
     pub inherited: u64,
@@ -99,17 +112,28 @@ impl Journal {
 
     /// False if the next mount has nothing to save: the file was deleted, or only opened.
     pub fn is_wanted(&self) -> bool {
-        !self.is_unlinked && !self.key.is_empty() && (self.is_closed() || !self.extents.is_empty())
+        let has_foreign_bytes =
+            self.inherited > 0 && self.base.as_ref().is_some_and(|base| base.version != self.if_version);
+        let has_news =
+            self.is_closed() || self.is_crash_safe || has_foreign_bytes || !self.extents.is_empty();
+        !self.is_unlinked && !self.key.is_empty() && has_news
+    }
+
+    /// The record that changes nothing.
+    pub fn target(&self) -> Target {
+        let Self { if_version, lease, is_crash_safe, .. } = *self;
+        Target { key: self.key.clone(), if_version, lease, labels: None, is_crash_safe }
     }
 
     pub fn is_closed(&self) -> bool {
         self.closed_in.is_some()
     }
 
-    /// Whether the file was closed in this boot, or synced after it was closed.
+    /// Whether the file is crash-safe, was closed in this boot, or was synced after it was closed.
     pub fn is_whole(&self, boot_id: &str) -> bool {
         let is_this_boot = |boot: &str| !boot.is_empty() && boot == boot_id;
-        self.closed_in.as_deref().is_some_and(|boot| self.error.is_some() || is_this_boot(boot))
+        self.is_crash_safe
+            || self.closed_in.as_deref().is_some_and(|boot| self.error.is_some() || is_this_boot(boot))
     }
 
     /// Whether the file has bytes of `base`. One that was overwritten as a whole does not need it.
@@ -135,8 +159,12 @@ impl Journal {
     fn apply(&mut self, record: Record, at: u64) {
         self.length = at;
         match record {
-            Record::Target { key, if_version, lease } => {
-                (self.key, self.if_version, self.lease) = (key, if_version, lease)
+            Record::Target(Target { key, if_version, lease, labels, is_crash_safe }) => {
+                (self.key, self.if_version, self.lease) = (key, if_version, lease);
+                self.is_crash_safe = is_crash_safe;
+                if let Some(labels) = labels {
+                    self.labels = labels;
+                }
             }
             Record::Inherit { base, bytes, labels } => {
                 (self.base, self.inherited, self.size, self.labels) = (base, bytes, bytes, labels);
@@ -195,7 +223,7 @@ impl Draft {
         Ok(Some(draft))
     }
 
-    /// Whether the file was closed, and no power loss can have damaged it since.
+    /// Whether the next mount may commit it under its own name.
     pub fn is_whole(&self) -> bool {
         self.journal.is_whole(&self.spool.boot_id)
     }
@@ -205,12 +233,17 @@ impl Draft {
     }
 
     pub fn retarget(&mut self, key: &str, if_version: u64) -> io::Result<()> {
-        self.note(Record::Target { key: key.to_owned(), if_version, lease: self.journal.lease })
+        self.note(Record::Target(Target { key: key.to_owned(), if_version, ..self.journal.target() }))
     }
 
     /// To a new name, which no lock guards.
     pub fn divert(&mut self, key: &str) -> io::Result<()> {
-        self.note(Record::Target { key: key.to_owned(), if_version: 0, lease: None })
+        self.note(Record::Target(Target {
+            key: key.to_owned(),
+            if_version: 0,
+            lease: None,
+            ..self.journal.target()
+        }))
     }
 
     /// The first lease stays.
@@ -218,11 +251,21 @@ impl Draft {
         if lease.is_none() || self.journal.lease.is_some() {
             return Ok(());
         }
-        self.note(Record::Target {
-            key: self.journal.key.clone(),
-            if_version: self.journal.if_version,
-            lease,
-        })
+        self.note(Record::Target(Target { lease, ..self.journal.target() }))
+    }
+
+    pub fn relabel(&mut self, labels: Labels) -> io::Result<()> {
+        if labels == self.journal.labels {
+            return Ok(());
+        }
+        self.note(Record::Target(Target { labels: Some(labels), ..self.journal.target() }))
+    }
+
+    pub fn mark_crash_safe(&mut self) -> io::Result<()> {
+        if self.journal.is_crash_safe {
+            return Ok(());
+        }
+        self.note(Record::Target(Target { is_crash_safe: true, ..self.journal.target() }))
     }
 
     pub fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {

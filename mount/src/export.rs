@@ -68,7 +68,7 @@ fn create(folder: &Path, name: &str) -> io::Result<(PathBuf, File)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::draft::{Draft, Record};
+    use crate::draft::{Draft, Record, Target};
     use crate::spool::{Identity, Spool};
     use crate::store::Labels;
 
@@ -79,7 +79,7 @@ mod tests {
         let identity = Identity::new("cluster".to_owned(), "bucket".to_owned(), "prefix/".to_owned());
         let (spool, _) = Spool::open(&spool_dir, &identity).unwrap();
         for (key, bytes, content) in [("a/new", 0, b"one"), ("a/new", 0, b"two"), ("edited", 5, b"six")] {
-            let target = Record::Target { key: key.to_owned(), if_version: 0, lease: None };
+            let target = Record::Target(Target { key: key.to_owned(), ..Target::default() });
             let inherit = Record::Inherit { base: None, bytes, labels: Labels::default() };
             let mut draft = Draft::create(&spool, [target, inherit]).unwrap();
             draft.write(1, content).unwrap();
@@ -103,7 +103,7 @@ mod tests {
         let spool_dir = folder.path().join("spool");
         let identity = Identity::new("cluster".to_owned(), "bucket".to_owned(), String::new());
         let (spool, _) = Spool::open(&spool_dir, &identity).unwrap();
-        let target = Record::Target { key: "file".to_owned(), if_version: 0, lease: None };
+        let target = Record::Target(Target { key: "file".to_owned(), ..Target::default() });
         let close = Record::Close { labels: Labels::default(), boot_id: "earlier".to_owned() };
         let mut draft = Draft::create(&spool, [target, close]).unwrap();
         let is_whole = |to: &str| export_spool(&spool_dir, &folder.path().join(to)).unwrap()[0].is_whole;

@@ -118,6 +118,10 @@ impl FileSystem {
         state.has_own_access |= state.draft.is_some() && change.mode.or(change.uid).or(change.gid).is_some();
         // So that `touch` returns after the commit.
         state.is_due |= state.draft.is_some() && new != old && change.size.is_none();
+        // Without a writer the commit below does that.
+        if !new.has_access_of(&old) && !state.writers.is_empty() {
+            self.note_access(number, &mut state).await?;
+        }
         let truncates_by_path = handle == 0 && change.size.is_some() && !state.is_unfinished();
         if truncates_by_path || (state.writers.is_empty() && (new != old || change.size.is_some())) {
             self.commit(number, &mut state, Patience::Caller).await?;

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use bytes::{Bytes, BytesMut};
 use dfs_client::{DfsError, ErrorCode, Writer};
-use dfs_types::limits::{GIB, MAX_INLINE_BYTES, MAX_VERSION_BYTES};
+use dfs_types::limits::{MAX_INLINE_BYTES, MAX_VERSION_BYTES};
 use metrics::counter;
 
 use super::calls::take_effect;
@@ -14,8 +14,9 @@ use super::commit::Patience;
 use super::edits::labels_by_name;
 use super::{FileState, FileSystem};
 use crate::attr::{MAX_TARGET_BYTES, now_ns};
-use crate::draft::{Draft, Record};
+use crate::draft::{Draft, Record, Target};
 use crate::error::{Errno, Result, of_spool};
+use crate::path;
 use crate::spool::EXTENT_COST;
 use crate::store::{Content, StoreResult};
 use crate::telemetry::{READ_BYTES, WRITTEN_BYTES};
@@ -87,43 +88,23 @@ impl FileSystem {
         Ok(())
     }
 
-    /// `copy_file_range` from the start of a committed file into an empty one. No content moves, and if the calls cover the
-    /// whole file, its commit is one `Copy`. Returns how many bytes were copied.
+    /// Comes before the kernel copies the start of a file by reads and writes. `mv` copies the files of a folder that cannot move
+    /// in one step, so a new, empty file with the name of its source takes that one's type, tags and metadata.
     ///
-    /// # Errors
-    /// `EOPNOTSUPP` for any other range. The kernel then reads and writes.
-    pub async fn copy_range(&self, from: u64, to: u64, handle: u64, offset: u64, length: u64) -> Result<u64> {
-        const UNSUPPORTED: Errno = Errno(libc::EOPNOTSUPP);
+    /// The draft gets the bytes, and no reference to their version: the cluster may drop that before the commit.
+    pub async fn begin_copy(&self, from: u64, to: u64, handle: u64) -> Result<()> {
         let _claim = self.claim_all(vec![(from, None), (to, None)]).await;
-        let (source, pin) = {
-            let mut state = self.state(from).await?;
-            // A writer's next commit may drop the version.
-            let is_settled = state.draft.is_none() && state.writers.is_empty() && !state.is_partial;
-            let source = state.base.clone().filter(|_| from != to && is_settled);
-            (source.ok_or(UNSUPPORTED)?, self.pin(&self.path(from)?, &mut state).await?)
-        };
-        let length = length.min(GIB).min(source.size.saturating_sub(offset));
-        if length == 0 {
-            return Ok(0);
+        if from == to || path::split(&self.path(from)?).1 != path::split(&self.path(to)?).1 {
+            return Ok(());
         }
+        let Some(source) = self.state(from).await?.base.clone() else { return Ok(()) };
         let mut state = self.state(to).await?;
-        let continues = state.draft.as_ref().is_some_and(|draft| {
-            let journal = &draft.journal;
-            let is_same = journal.base.as_ref().is_some_and(|base| base.is(&source));
-            is_same && journal.extents.is_empty() && journal.inherited == offset
-        });
-        if self.attr(to)?.size != offset || (offset > 0 && !continues) {
-            return Err(UNSUPPORTED);
+        let attr = self.attr(to)?;
+        if state.is_new() && attr.size == 0 {
+            self.change(to, &mut state, handle, |draft| draft.relabel(attr.label(&source.labels)))?;
+            state.has_source_labels = true;
         }
-        let (base, labels) =
-            (Some((*source).clone()), state.labels_as_copy(&source, &self.path(from)?, &self.path(to)?));
-        state.unstream(0);
-        self.change(to, &mut state, handle, |draft| {
-            draft.note(Record::Inherit { base, bytes: offset + length, labels })
-        })?;
-        (state.pin, state.is_due) = (pin, true);
-        state.note_edit(handle);
-        Ok(length)
+        Ok(())
     }
 
     pub(super) async fn resize(
@@ -161,7 +142,8 @@ impl FileSystem {
             Some(draft) => draft,
             None => self.begin_draft(number, state)?,
         };
-        if let Err(error) = draft.fence(lease).and_then(|()| change(&mut draft)) {
+        let outcome = draft.fence(lease).and_then(|()| self.note_if_crash_safe(&mut draft));
+        if let Err(error) = outcome.and_then(|()| change(&mut draft)) {
             if is_new {
                 draft.remove();
             } else {
@@ -237,8 +219,11 @@ impl FileSystem {
         let base = state.base.as_deref().cloned();
         let labels =
             attr.label(&base.as_ref().map_or_else(|| labels_by_name(&key), |base| base.labels.clone()));
-        let target =
-            if is_removed { Record::Unlink } else { Record::Target { key, if_version, lease: None } };
+        let target = if is_removed {
+            Record::Unlink
+        } else {
+            Record::Target(Target { key, if_version, ..Target::default() })
+        };
         let records = [target, Record::Inherit { base, bytes: attr.size, labels }];
         Ok(Draft::create(&self.spool, records).map_err(of_spool)?)
     }

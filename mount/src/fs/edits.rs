@@ -1,8 +1,7 @@
-//! What a file has beside its content: the type of a new one, and what an edit or a copy keeps.
+//! What a file has beside its content: the type of a new one, and what an edit keeps.
 
 use std::time::Duration;
 
-use dfs_client::attributes::outlives_content;
 use dfs_types::media_types;
 
 use super::{FileState, FileSystem};
@@ -34,20 +33,6 @@ impl FileState {
     /// overwritten is no interim version.
     pub(super) fn only_writer(&self) -> u64 {
         if self.has_several_writers { 0 } else { self.writer }
-    }
-
-    /// The labels of a file that becomes a copy of `source`. It keeps its own, unless it is new and has the source's name: `mv`
-    /// copies the files of a folder that cannot move in one step.
-    pub(super) fn labels_as_copy(&mut self, source: &Object, from: &str, to: &str) -> Labels {
-        self.has_source_labels |= self.is_new() && path::split(from).1 == path::split(to).1;
-        if self.has_source_labels {
-            return source.labels.clone();
-        }
-        let own =
-            self.draft.as_ref().map(|draft| &draft.journal.labels).or(self.base().map(|base| &base.labels));
-        let mut labels = own.cloned().unwrap_or_default();
-        labels.metadata.retain(|name, _| outlives_content(name));
-        labels
     }
 }
 

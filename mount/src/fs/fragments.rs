@@ -5,15 +5,20 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dfs_client::ErrorCode;
-use dfs_client::attributes::outlives_content;
+use dfs_client::attributes::{MODE, needs_new_version, outlives_content};
 
+use super::calls::Failure;
 use super::commit::{Destination, Patience, version_of};
 use super::send::{Attempt, Published};
-use super::{FileState, FileSystem};
+use super::{FileState, FileSystem, within};
+use crate::attr::Attr;
 use crate::cache::Node;
-use crate::draft::{Draft, Record};
+use crate::draft::{Draft, Journal, Record};
 use crate::error::{Result, of_spool};
-use crate::store::{Committed, Mutation, Object, StoreResult};
+use crate::store::{Committed, Labels, Mutation, Object, StoreResult};
+
+/// An outage must not hold up a stop or a start for longer.
+const STAT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The file in the cluster that has what a draft has written so far. The draft is an edit of it, so its commit sends no chunk
 /// again, and is conditional like any other.
@@ -29,10 +34,48 @@ impl FileSystem {
         self.beside(&format!("{key}.partial"))
     }
 
+    /// The labels of a draft that is saved beside its file. Group and others get no right that they lack on the file, because
+    /// another client's `chmod` does not reach a draft.
+    pub(super) async fn labels_beside(&self, journal: &Journal) -> Labels {
+        let mut labels = journal.labels.clone();
+        if journal.if_version != 0
+            && let Ok(Some(file)) = within(STAT_LIMIT, self.store.stat(&journal.key)).await
+        {
+            let own = self.attr_of(&labels);
+            let narrowed = Attr { mode: own.mode & (self.attr_of(&file.labels).mode | 0o700), ..own };
+            labels.metadata.extend(narrowed.changes_from(&own));
+        }
+        labels
+    }
+
+    /// After a change of the mode or the owner of a file with a draft, so that no fragment has the old ones.
+    pub(super) async fn note_access(&self, number: u64, state: &mut FileState) -> Result<()> {
+        let attr = self.attr(number)?;
+        let Some(draft) = &mut state.draft else { return Ok(()) };
+        draft.relabel(attr.label(&draft.journal.labels)).map_err(of_spool)?;
+        let Some(StagedFragment { key, object: Some(object) }) = &state.staged else { return Ok(()) };
+        let mut attributes = attr.label(&Labels::default()).metadata;
+        attributes.extend(self.labels_beside(&draft.journal).await.metadata.remove_entry(MODE));
+        let change =
+            Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(object.version) };
+        let outcome = self.mutate(change).await?;
+        self.tree().cache.doubt(key, Instant::now());
+        match outcome.map_err(|Failure { error, .. }| error) {
+            Ok(_) => Ok(()),
+            Err(error) if needs_new_version(&error) => self.stage(number, state).await,
+            // The name has another file by now, or none.
+            Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
     /// For an unfinished file at a stop. The inode follows its draft, so that later writes spare the old file too.
-    pub(super) fn set_aside(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+    pub(super) async fn set_aside(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
         let Some(draft) = state.draft.as_mut().filter(|_| !state.is_set_aside) else { return Ok(()) };
         let key = draft.journal.key.clone();
+        if draft.journal.is_crash_safe || self.tree().is_of_wal_database(&key) {
+            return draft.mark_crash_safe().map_err(of_spool);
+        }
         let copy = self.fragment_key(&key);
         if draft.journal.size == 0 {
             tracing::warn!(?key, "the mount stops while the file is open and empty: it stays as it was");
@@ -42,7 +85,11 @@ impl FileSystem {
                 inode.version = 0;
             }
         } else {
-            draft.divert(&copy).map_err(of_spool)?;
+            let labels = self.labels_beside(&draft.journal).await;
+            if let Ok(inode) = self.tree().inodes.get(number) {
+                inode.attr.mode &= self.attr_of(&labels).mode;
+            }
+            draft.relabel(labels).and_then(|()| draft.divert(&copy)).map_err(of_spool)?;
             tracing::warn!(
                 ?key,
                 ?copy,
@@ -61,15 +108,15 @@ impl FileSystem {
         let (committed, _) = self.publish(number, state, Patience::Caller, Destination::Fragment).await?;
         let (Some(draft), Some(staged)) = (&state.draft, &mut state.staged) else { return Ok(()) };
         let journal = &draft.journal;
-        let object = version_of(&committed, journal.size, &journal.labels);
+        let object =
+            version_of(&committed, journal.size, committed.labels.as_ref().unwrap_or(&journal.labels));
         let replaced = staged.object.replace(Arc::clone(&object));
-        let target =
-            Record::Target { key: journal.key.clone(), if_version: journal.if_version, lease: journal.lease };
         let (base, mut labels) = (Some((*object).clone()), journal.labels.clone());
         // The commit of a plain copy would keep the checksums of the old content.
         labels.metadata.retain(|name, _| outlives_content(name));
         let pin = self.open_object(&staged.key, &object).await?;
-        let records = [target, Record::Inherit { base, bytes: journal.size, labels }];
+        let records =
+            [Record::Target(journal.target()), Record::Inherit { base, bytes: journal.size, labels }];
         let rest = Draft::create(&self.spool, records).map_err(of_spool)?;
         match replaced {
             None => tracing::info!(
@@ -106,19 +153,20 @@ impl FileSystem {
             .get_or_insert_with(|| StagedFragment { key: self.fragment_key(&own_key), object: None });
         let (key, if_version) =
             (staged.key.as_str(), staged.object.as_ref().map_or(0, |object| object.version));
-        let mut labels = draft.journal.labels.clone();
+        let mut labels = self.labels_beside(&draft.journal).await;
         labels.metadata.retain(|name, _| outlives_content(name));
         let attempt =
             Attempt { key, if_version, rewrites, labels: &labels, ..Attempt::of(draft, pin.as_ref(), limit) };
-        match self.send(attempt, None).await {
-            Err(error) if error.code == ErrorCode::VersionMismatch => {}
-            outcome => return outcome.map(Some),
-        }
-        let own = self.find_own(attempt).await?;
-        if own.is_none() {
+        let committed = match self.send(attempt, None).await {
+            Err(error) if error.code == ErrorCode::VersionMismatch => {
+                self.find_own(attempt).await?.map(Committed::found)
+            }
+            outcome => Some(outcome?.0),
+        };
+        if committed.is_none() {
             state.staged = None;
         }
-        Ok(own.map(|own| (Committed::found(own), None)))
+        Ok(committed.map(|committed| (Committed { labels: Some(labels), ..committed }, None)))
     }
 
     /// The cluster has all of the file, or it is deleted. If this fails, the fragment stays.
@@ -134,5 +182,9 @@ impl FileSystem {
         if let Err(error) = outcome {
             tracing::warn!(?key, error = ?error.message, "this fragment is not needed any more, and was not deleted");
         }
+    }
+
+    fn attr_of(&self, labels: &Labels) -> Attr {
+        Attr::of_file(&Object { labels: labels.clone(), ..Object::default() }, &self.options)
     }
 }

@@ -24,6 +24,7 @@ mod rename_folder;
 mod retry;
 mod rights;
 mod send;
+mod sqlite;
 mod superseded;
 mod temporary;
 mod versions;

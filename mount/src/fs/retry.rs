@@ -8,6 +8,7 @@ use futures::StreamExt as _;
 use metrics::gauge;
 
 use super::commit::Patience;
+use super::sqlite::keep_databases_with_logs;
 use super::{FileState, FileSystem, Tree};
 use crate::attr::{Attr, Kind};
 use crate::draft::Draft;
@@ -24,14 +25,16 @@ const DRAIN_PAUSE: Duration = Duration::from_millis(500);
 impl FileSystem {
     /// Takes over the drafts of an earlier mount, oldest first. One that was still being written is saved as a fragment, so that
     /// half a file never replaces a whole one.
-    pub async fn adopt(&self, drafts: Vec<Draft>) -> StoreResult<()> {
+    pub async fn adopt(&self, mut drafts: Vec<Draft>) -> StoreResult<()> {
         self.adopt_leases();
+        keep_databases_with_logs(&mut drafts).map_err(of_spool)?;
         for mut draft in drafts {
             let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
             if is_taken || !draft.is_whole() {
                 let key = draft.journal.key.clone();
                 let copy = if draft.is_whole() { self.beside(&key) } else { self.fragment_key(&key) };
-                draft.divert(&copy).map_err(of_spool)?;
+                let labels = self.labels_beside(&draft.journal).await;
+                draft.relabel(labels).and_then(|()| draft.divert(&copy)).map_err(of_spool)?;
                 tracing::warn!(
                     ?key,
                     ?copy,
@@ -158,7 +161,7 @@ impl FileSystem {
         let is_closed = state.draft.as_ref().is_some_and(|draft| draft.journal.is_closed());
         if also_unclosed
             && state.is_unfinished()
-            && let Err(error) = self.set_aside(number, &mut state)
+            && let Err(error) = self.set_aside(number, &mut state).await
         {
             return self.postpone(number, &mut state, &error);
         }

@@ -464,16 +464,14 @@ impl AsyncFilesystem for Adapter {
         to: INodeNo,
         handle: FileHandle,
         to_offset: u64,
-        length: u64,
+        _: u64,
         _: CopyFileRangeFlags,
     ) -> Result<u64> {
-        if offset != to_offset {
-            return Err(Errno::EOPNOTSUPP);
+        if (offset, to_offset) == (0, 0) {
+            let call = move |fs: Arc<FileSystem>| async move { fs.begin_copy(from.0, to.0, handle.0).await };
+            self.run(context, "copy_file_range", call).await?;
         }
-        self.callers.wrote(to.0, handle.0, context.pid());
-        let call = move |fs: Arc<FileSystem>| async move {
-            fs.copy_range(from.0, to.0, handle.0, offset, length).await
-        };
-        self.run(context, "copy_file_range", call).await
+        // The kernel then reads and writes. After `ENOSYS` it would not ask again.
+        Err(Errno::EOPNOTSUPP)
     }
 }

@@ -172,7 +172,7 @@ async fn a_copy_keeps_the_labels_of_its_target_unless_it_may_be_a_move() {
             ("d/a.html", mount.create("d/a.html", true).await, of("a.html")),
         ] {
             let to = to.unwrap();
-            mount.fs.copy_range(from.0, to.0, to.1, 0, u64::MAX).await.unwrap();
+            mount.copy(from, to).await;
             mount.close(to).await.unwrap();
             assert_eq!((model.content(key), type_and_tags(&model, key)), (b"a.html".to_vec(), labels));
         }

@@ -80,7 +80,7 @@ async fn a_handle_keeps_its_version_and_an_open_gets_the_new_one() {
 }
 
 #[tokio::test]
-async fn writes_stream_and_edits_and_copies_send_only_what_is_new() {
+async fn writes_stream_and_edits_send_only_what_is_new() {
     let model = Model::new();
     let mount = Mounted::new(&model).await;
     let sent = || std::mem::take(&mut model.state().sent_bytes);
@@ -96,13 +96,7 @@ async fn writes_stream_and_edits_and_copies_send_only_what_is_new() {
     expected[CHUNK + 9] = 8;
     mount.close(file).await.unwrap();
     assert_eq!(sent(), CHUNK);
-
-    let (from, to) =
-        (mount.open("f", Access::Read).await.unwrap(), mount.create("copy", false).await.unwrap());
-    assert_eq!(mount.fs.copy_range(from.0, to.0, to.1, 0, 100).await, Ok(100));
-    assert_eq!(mount.fs.copy_range(from.0, to.0, to.1, 100, u64::MAX).await, Ok(expected.len() as u64 - 100));
-    mount.close(to).await.unwrap();
-    assert!(sent() == 0 && model.content("copy") == expected);
+    assert!(model.content("f") == expected);
 }
 
 #[tokio::test]

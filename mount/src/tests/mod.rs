@@ -1,5 +1,6 @@
 //! The file system against a model of the cluster, without FUSE. The helpers here make the calls that the kernel would.
 
+mod drafts;
 mod edits;
 mod failures;
 mod files;
@@ -143,6 +144,12 @@ impl Mounted {
         let file = self.create(path, false).await?;
         self.write(file, 0, data).await;
         self.close(file).await
+    }
+
+    /// `copy_file_range` of a whole file.
+    async fn copy(&self, from: Open, to: Open) {
+        self.fs.begin_copy(from.0, to.0, to.1).await.unwrap();
+        self.write(to, 0, &self.read(from).await).await;
     }
 
     /// Two at a time, as a small buffer would.

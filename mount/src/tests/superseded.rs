@@ -104,24 +104,6 @@ async fn a_descriptor_that_goes_on_after_eio_is_no_conflict_with_the_own_commit(
     }
 }
 
-/// `cp -p` keeps the mtime and writes no bytes, so only those of its source tell its result from another file.
-#[tokio::test]
-async fn a_spooled_copy_is_not_taken_for_another_file_with_its_size_and_mtime() {
-    let model = bucket(true);
-    model.put("f", &[1; CHUNKED], &Labels::default());
-    let mount = Mounted::with(&model, |options| options.timeout = Duration::ZERO).await;
-    let (from, to) = (mount.open("f", Access::Read).await.unwrap(), mount.create("g", false).await.unwrap());
-    mount.fs.copy_range(from.0, to.0, to.1, 0, u64::MAX).await.unwrap();
-    model.state().loses_response = true;
-    assert_eq!(mount.close(to).await, Err(Errno(libc::EIO)));
-    model.put("g", &[2; CHUNKED], &model.object("g").labels);
-
-    let mount = mount.restart().await;
-    mount.open("g", Access::Read).await.unwrap();
-    mount.fs.retry_due().await;
-    assert!(model.content("g") == [2; CHUNKED] && conflict_copy(&model) == [1; CHUNKED]);
-}
-
 #[tokio::test]
 async fn a_spooled_edit_of_a_version_that_another_writer_replaced_becomes_a_partial_copy() {
     for (has_trash, size) in [(true, 7), (true, CHUNKED), (false, CHUNKED)] {
@@ -204,19 +186,6 @@ async fn a_denied_commit_is_not_taken_for_a_lost_version() {
     mount.fs.fsync(file.0, file.1).await.unwrap();
     assert_eq!(model.keys(), ["f", "g"]);
     assert!(model.content("f") == content(1, CHUNKED, "new"));
-}
-
-#[tokio::test]
-async fn a_copy_whose_source_is_gone_sends_no_zeros() {
-    let model = bucket(false);
-    model.put("f", &[1; CHUNKED], &Labels::default());
-    let mount = Mounted::new(&model).await;
-    let (from, to) = (mount.open("f", Access::Read).await.unwrap(), mount.create("g", false).await.unwrap());
-    mount.fs.copy_range(from.0, to.0, to.1, 0, u64::MAX).await.unwrap();
-    model.put("f", b"theirs", &Labels::default());
-    assert_eq!(mount.close(to).await, Err(ESTALE));
-    assert_eq!(model.keys(), ["f".to_owned(), partial_key(&model)]);
-    assert!(conflict_copy(&model).is_empty() && mount.spooled().is_empty());
 }
 
 /// After `ESTALE` the kernel looks the name up again.

@@ -101,6 +101,10 @@ impl Drop for Turn<'_> {
 }
 
 impl Locks {
+    pub(super) fn is_held(&self, number: u64) -> bool {
+        self.files.get(&number).is_some_and(|file| file.table.mode().is_some())
+    }
+
     fn file(&mut self, number: u64) -> &mut FileLocks {
         self.files.get_mut(&number).expect("an inode has its entry during a turn")
     }
