@@ -1,5 +1,5 @@
 //! Publish: begins to publish a version of a file, or the names in a folder as they are now. If the same was begun before, this
-//! goes on with it, and if it was published before, nothing changes.
+//! goes on with it, and if it was published before, it keeps its number and data.
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_PUBLISHED_BYTES_OF_OWNER;
@@ -7,8 +7,9 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
-use crate::rows::published::{Publications, PublicationsByKey, listed};
+use crate::rows::published::{Publications, PublicationsByKey, ToPublish, listed};
 use crate::rows::{self, Kind, RowError, Tail};
+use crate::rules::features::RELEASE_0_12;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{published, published_data, publishing};
 
@@ -56,7 +57,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::Publish) -> OpResult {
         key: c.key.clone(),
         principal_id: ctx.caller.to_vec().into(),
         unix_ms: ctx.unix_ms,
-        open_block: None,
+        ..Default::default()
     };
     let (bucket, version) = publishing::must_decide(ctx, &new)?;
     publishing::may_open(ctx, &bucket)?;
@@ -83,6 +84,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::Publish) -> OpResult {
     };
     if row.stored_bytes == 0 {
         published_data::append(ctx, publication, &mut row, 0, &c.data, &c.blocks)?;
+    }
+    if ctx.feature_level()? >= RELEASE_0_12 {
+        match c.folder {
+            true => row.renewed_position = ctx.position,
+            // A bucket that publishes all it gets wants the file itself, whoever sends its digests first.
+            false => row.standalone |= c.standalone || ctx.get::<ToPublish>(&row.version)?.is_some(),
+        }
     }
     published::finish(ctx, &row)?;
     ctx.put::<Publications>(&publication, &row);

@@ -60,6 +60,7 @@ fn info(kv: &dyn KvRead, found: Numbered, position: u64) -> Result<v1::Publicati
         root: row.root,
         position,
         deleted,
+        standalone: row.standalone,
     })
 }
 
@@ -95,6 +96,7 @@ impl Session {
             data_bytes: request.data_bytes,
             data: request.data.clone(),
             blocks: request.blocks.clone(),
+            standalone: request.standalone,
             ..Default::default()
         };
         if request.folder {
@@ -162,8 +164,13 @@ impl Session {
             return Ok(v1::UnpublishResponse { position, more, searched_to, ..Default::default() });
         }
         let result = self.propose(&request.mutation, Kind::Unpublish(command)).await?;
-        let answer =
-            v1::UnpublishResponse { count: result.count, position: result.position, more, searched_to };
+        let answer = v1::UnpublishResponse {
+            count: result.count,
+            position: result.position,
+            more,
+            searched_to,
+            ..Default::default()
+        };
         if !is_repeated {
             return Ok(answer);
         }
