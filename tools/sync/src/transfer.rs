@@ -203,7 +203,8 @@ impl Transfers<'_> {
             outcome => return Ok(outcome.map(|set| (set.version, set.position))?),
         }
         let metadata = Some((info.content_type, info.user_metadata.into_iter().chain(attributes).collect()));
-        let own = CopyOptions { metadata, ..CopyOptions::default() };
+        // As an edit the copy stays the same file for those who have it open.
+        let own = CopyOptions { metadata, edit: Some(v1::Edit::default()), ..CopyOptions::default() };
         let condition = Condition { if_to_version: Some(info.version), ..Condition::default() };
         let source = FileRef::from(&info.path).at_version(info.version);
         Ok((self.client.copy_with(source, &info.path, condition, &own).await?.version, 0))
