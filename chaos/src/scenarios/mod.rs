@@ -104,6 +104,7 @@ mod s3;
 mod s3_tools;
 mod sdk;
 mod secrecy;
+mod serials;
 mod serve;
 mod serve_access;
 mod share_links;
@@ -310,6 +311,7 @@ pub const SCENARIOS: &[Scenario] = &[
     quotas::QUOTA_EDGE,
     reads::READS_SPREAD,
     begun_reads::READS_COMPLETE,
+    serials::SERIALS,
     rebalance::REBALANCE,
     recovery::LOST_MAJORITY,
     recovery::BACKUP_AND_RESTORE,

@@ -66,6 +66,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     cluster.up_with(&former)?;
     let bench = Bench { cluster: &cluster, seed: context.seed, former, new: binaries()? };
     let old = bench.put_old_files()?;
+    let serials = bench.old_serials()?;
     let former_level = cluster.json(["cluster", "feature-level"])?["feature_level"].as_u64();
     let former_level = former_level.context("feature_level")?;
     let [reads_shards, reads_compressed] =
@@ -92,6 +93,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
         bench.raise()?;
     }
     bench.check_old_files(&old)?;
+    ensure!(bench.old_serials()? == serials, "the upgrade has changed the serials of old files");
     bench.convert(&old, reads_shards)?;
     bench.compress(reads_compressed)?;
     // Only now, because a gateway adds a key to dfsctl.toml that the dfsctl of a release without gateways refuses.
@@ -163,6 +165,19 @@ impl Bench<'_> {
         let deleted = self.put(&self.former, name, length)?;
         self.dfsctl(&self.former, ["rm", &address(name)])?;
         Ok(OldVersions { changed, deleted })
+    }
+
+    /// With their birth times. The SDK derives both while the servers show none.
+    fn old_serials(&self) -> Result<Vec<(u64, u64)>> {
+        tokio::runtime::Runtime::new()?.block_on(async {
+            let client = dfs_client::Client::connect(self.cluster.config()?).await?;
+            let mut serials = Vec::new();
+            for (name, _) in OLD_FILES {
+                let info = client.stat(&format!("/{BUCKET}/{name}")).await?;
+                serials.push((info.serial(), info.born_unix_ms()));
+            }
+            Ok(serials)
+        })
     }
 
     /// Commits a file over REST. Returns that commit, and one of the same upload with another chunk.

@@ -1,7 +1,7 @@
 //! The state machine against a model: names and histories in plain maps, random operations with retries,
 //! node failures and background work in between. Every invariant is checked after every step (testing).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use dfs_proto::v1;
@@ -23,6 +23,11 @@ enum Op {
     Put {
         key: u8,
         guard: u8,
+    },
+    /// A put that is marked as an edit.
+    Edit {
+        key: u8,
+        seeded: bool,
     },
     Upload {
         key: u8,
@@ -46,6 +51,8 @@ enum Op {
         from: u8,
         to: u8,
         free: bool,
+        /// None: it is no edit.
+        keeps_target_serial: Option<bool>,
     },
     Copy {
         from: u8,
@@ -119,7 +126,9 @@ fn op() -> impl Strategy<Value = Op> {
         2 => key().prop_map(|key| Op::Delete { key }),
         1 => key().prop_map(|key| Op::Purge { key }),
         1 => (key(), 0u8..3).prop_map(|(key, nth)| Op::DropVersion { key, nth }),
-        2 => (key(), key(), any::<bool>()).prop_map(|(from, to, free)| Op::Rename { from, to, free }),
+        2 => (key(), any::<bool>()).prop_map(|(key, seeded)| Op::Edit { key, seeded }),
+        3 => (key(), key(), any::<bool>(), any::<Option<bool>>())
+            .prop_map(|(from, to, free, keeps_target_serial)| Op::Rename { from, to, free, keeps_target_serial }),
         2 => (key(), key()).prop_map(|(from, to)| Op::Copy { from, to }),
         2 => (1u16..900).prop_map(|millis| Op::Tick { millis }),
         2 => Just(Op::Expire),
@@ -151,6 +160,9 @@ struct Model {
     /// Versions of each file, and when they expire.
     files: BTreeMap<Vec<u8>, BTreeMap<u64, Option<u64>>>,
     now_ms: u64,
+    /// Which inode each live name would have on a disk, and how many there have been.
+    inodes: BTreeMap<String, u64>,
+    inode_count: u64,
 }
 
 #[derive(Clone)]
@@ -163,6 +175,15 @@ struct Name {
 impl Model {
     fn current(&self, key: &str) -> u64 {
         self.names.get(key).and_then(|name| name.version).unwrap_or(0)
+    }
+
+    fn new_inode(&mut self, key: &str) {
+        self.inode_count += 1;
+        self.inodes.insert(key.into(), self.inode_count);
+    }
+
+    fn inode(&self, key: &str) -> Option<u64> {
+        (self.current(key) != 0).then(|| self.inodes[key])
     }
 
     fn retire(&mut self, file: &[u8], version: u64) {
@@ -182,6 +203,7 @@ impl Model {
         }
         self.files.entry(file.clone()).or_default().insert(result.version, None);
         self.names.insert(key.into(), Name { file, version: Some(result.version) });
+        self.new_inode(key);
     }
 
     fn drop_version(&mut self, file: &[u8], version: u64) {
@@ -205,6 +227,8 @@ struct Run {
     /// happened to the name since. Empty at feature level 1, where such a write could be lost.
     planned: BTreeMap<String, Bytes>,
     level: u32,
+    /// The serial and the birth time with which each inode of the model was first seen at feature level 12.
+    serials: BTreeMap<u64, (u64, u64)>,
 }
 
 fn key(n: u8) -> String {
@@ -228,6 +252,7 @@ impl Run {
             incarnations: [1; 4],
             planned: BTreeMap::new(),
             level,
+            serials: BTreeMap::new(),
         }
     }
 
@@ -297,6 +322,7 @@ impl Run {
     fn step(&mut self, op: &Op) {
         match op {
             Op::Put { key: k, guard } => self.put(*k, *guard),
+            Op::Edit { key: k, seeded } => self.edit(*k, *seeded),
             Op::Upload { key: k, chunks, nodes } => {
                 if let Some(upload) = self.pages(chunks, *nodes, &key(*k)) {
                     let result = self.user(commit(&upload, chunks.len())).unwrap();
@@ -311,7 +337,9 @@ impl Run {
             Op::Delete { key: k } => self.delete(*k),
             Op::Purge { key: k } => self.purge(*k),
             Op::DropVersion { key: k, nth } => self.drop_version(*k, *nth),
-            Op::Rename { from, to, free } => self.rename(*from, *to, *free),
+            Op::Rename { from, to, free, keeps_target_serial } => {
+                self.rename(*from, *to, *free, *keeps_target_serial)
+            }
             Op::Copy { from, to } => self.copy(*from, *to),
             Op::Tick { millis } => {
                 self.world.tick(u64::from(*millis));
@@ -393,6 +421,22 @@ impl Run {
         }
     }
 
+    fn edit(&mut self, k: u8, seeded: bool) {
+        let Kind::PutInline(c) = put_inline(&self.bucket, &key(k), b"x") else { unreachable!() };
+        let serial = if seeded { self.world.position() } else { 0 };
+        let edit = Some(Box::new(v1::EditFacts { serial, ..self.edit_facts(&key(k)) }));
+        let kept = self.model.inode(&key(k)).filter(|_| !seeded);
+        let result = self.user(Kind::PutInline(v1::PutInline { edit, ..c })).unwrap();
+        self.written(&key(k), &result);
+        self.model.inodes.extend(kept.map(|inode| (key(k), inode)));
+    }
+
+    fn edit_facts(&self, key: &str) -> v1::EditFacts {
+        let bucket = BucketId::from_slice(&self.bucket).unwrap();
+        let replaced = Some(query::system::opened_version(&self.world.kv, bucket, key).unwrap());
+        v1::EditFacts { replaced, ..Default::default() }
+    }
+
     fn delete(&mut self, k: u8) {
         match self.model.names.get(&key(k)).cloned() {
             Some(Name { file, version: Some(version) }) => {
@@ -442,16 +486,22 @@ impl Run {
             let older = versions.iter().copied().filter(|v| *v < version).max();
             if let Some(older) = older {
                 self.model.files.get_mut(&name.file).unwrap().insert(older, None);
+                self.model.new_inode(&key(k));
             }
             self.model.names.insert(key(k), Name { version: older, ..name.clone() });
         }
         self.model.drop_version(&name.file, version);
     }
 
-    fn rename(&mut self, from: u8, to: u8, free: bool) {
+    fn rename(&mut self, from: u8, to: u8, free: bool, keeps_target_serial: Option<bool>) {
         let Kind::RenameFile(c) = rename(&self.bucket, &key(from), &key(to)) else { unreachable!() };
         let if_to_version = free.then_some(0);
-        let outcome = self.user(Kind::RenameFile(v1::RenameFile { if_to_version, ..c }));
+        let edit = keeps_target_serial.map(|keeps_target_serial| {
+            Box::new(v1::EditFacts { keeps_target_serial, ..self.edit_facts(&key(to)) })
+        });
+        let target = self.model.inode(&key(to)).filter(|_| keeps_target_serial == Some(true));
+        let inode = target.or(self.model.inode(&key(from)));
+        let outcome = self.user(Kind::RenameFile(v1::RenameFile { if_to_version, edit, ..c }));
         if self.model.current(&key(from)) == 0 {
             assert_eq!(outcome.unwrap_err(), ErrorCode::NotFound);
         } else if free && self.model.current(&key(to)) != 0 {
@@ -471,6 +521,7 @@ impl Run {
                     self.model.retire(&file, version);
                 }
             }
+            self.model.inodes.insert(key(to), inode.unwrap());
         }
     }
 
@@ -592,6 +643,21 @@ impl Run {
         }
     }
 
+    /// An inode has one serial for all its life, and no other inode ever has it. Below level 12 none is stored.
+    fn compare_serials(&mut self) {
+        for (key, inode) in self.model.names.keys().filter_map(|key| Some((key, self.model.inode(key)?))) {
+            let head = self.world.head(&self.bucket, key).unwrap();
+            if self.level < RELEASE_0_12 {
+                assert_eq!((head.serial, head.born_unix_ms), (0, 0));
+                continue;
+            }
+            let found = (head.serial(), head.born_unix_ms());
+            assert_eq!(*self.serials.entry(inode).or_insert(found), found, "{key} is the same file");
+        }
+        let distinct: BTreeSet<u64> = self.serials.values().map(|(serial, _)| *serial).collect();
+        assert_eq!(distinct.len(), self.serials.len(), "two files have one serial");
+    }
+
     fn compare(&self) {
         let kv = &self.world.kv;
         let bucket = BucketId::from_slice(&self.bucket).unwrap();
@@ -655,9 +721,11 @@ fn follow_the_model(from: u32, to: u32, ops: &[Op]) {
     for (place, op) in ops.iter().enumerate() {
         if place == ops.len() / 2 {
             run.raise(to);
+            run.compare_serials();
         }
         run.step(op);
         run.compare();
+        run.compare_serials();
     }
     if from >= RELEASE_0_2 {
         // A file whose name was taken over by a rename is not walked over: it keeps its copies until it expires.

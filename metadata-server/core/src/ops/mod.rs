@@ -188,6 +188,8 @@ mod quota_tests;
 #[cfg(test)]
 mod rename_prefix_tests;
 #[cfg(test)]
+mod serial_tests;
+#[cfg(test)]
 mod session_tests;
 #[cfg(test)]
 mod share_history_tests;
