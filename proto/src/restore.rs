@@ -1,5 +1,6 @@
 //! The rules of a restore. Servers apply them to a listing, and clients to the files that it leaves out.
 
+use crate::serials;
 use crate::v1::{self, BatchedCopy, EarlierVersion, Evidence, FileInfo, RestorePoint};
 
 impl RestorePoint {
@@ -26,7 +27,26 @@ impl RestorePoint {
         };
         let same_as_current = version == head.version;
         let size = selected.map_or(0, |found| found.size);
-        Some(EarlierVersion { path: head.path.clone(), version, unix_ms, size, same_as_current, evidence: 0 })
+        let (path, serial) = (head.path.clone(), selected.map_or(0, |found| found.serial));
+        Some(EarlierVersion { path, version, unix_ms, size, same_as_current, serial, ..Default::default() })
+    }
+
+    /// Whether a restore may delete `head`, or replace it by `earlier`. A file that had another name at the restore point must stay:
+    /// nothing restores that name, and without versioning the trash would have its last copy.
+    pub fn may_displace(self, head: &FileInfo, earlier: &EarlierVersion) -> bool {
+        let is_kept_for_good = !matches!(head.version_id.as_str(), "" | "null");
+        let Some(unix_ms) = self.as_of_unix_ms.filter(|_| !head.deleted && !is_kept_for_good) else {
+            return true;
+        };
+        match earlier.version {
+            // Its birth time is that of its history, which a rename may have begun.
+            0 if head.has_derived_serial() => !earlier.renamed_since && !head.has_arrived(),
+            0 => head.born_unix_ms() > unix_ms,
+            _ => {
+                head.born_unix_ms() > unix_ms
+                    || head.serial() == serials::or_derived(earlier.serial, &head.file_id)
+            }
+        }
     }
 
     /// Whether the history shows that the selected version was still current at the restore point. `next_unix_ms` is the time of
@@ -50,6 +70,11 @@ impl RestorePoint {
 }
 
 impl FileInfo {
+    /// Whether its name got this version by a rename, or by the deletion of the version above it. Known from feature level 10 on.
+    pub fn has_arrived(&self) -> bool {
+        self.arrived_position != 0
+    }
+
     /// Whether two listed versions are worth a comparison with [`Self::is_same_as`].
     pub fn may_be_same_as(&self, other: &Self) -> bool {
         !self.deleted && !other.deleted && self.size == other.size

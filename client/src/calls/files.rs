@@ -192,19 +192,14 @@ impl Client {
     }
 
     /// Purges a deleted file with all its versions, if `marker` is still the version of its delete marker, as a list with
-    /// deleted files shows it. So what was written after that list stays, also if it is deleted again.
+    /// deleted files shows it. So what was written after that list stays, also if it is deleted again. The versions
+    /// that a renamed file has left under this name stay too.
     ///
     /// # Errors
-    /// `version_mismatch` if the file has changed. `failed_precondition` below feature level 10, and `unimplemented` from
-    /// servers before release 0.10.
+    /// `version_mismatch` if the file has changed, or has such versions below feature level 12. `failed_precondition` below
+    /// feature level 10, and `unimplemented` from servers before release 0.10.
     pub async fn purge_deleted(&self, path: &str, marker: u64) -> Result<v1::DeleteResponse> {
-        let path: DfsPath = path.parse()?;
-        let build = |mutation| v1::PurgeDeletedRequest {
-            mutation: Some(mutation),
-            path: path.to_string(),
-            version: marker,
-        };
-        self.change(build).await
+        crate::restore::PurgeScope::Trash.purge(self, path, marker).await
     }
 
     /// Gives a file another key in the same bucket. It keeps its history. If there is a file at `to`, that one gets the

@@ -52,7 +52,10 @@ impl Client {
 
     /// Makes a change, within the same deadline. The mutation is the same in all tries, so that the service makes the change
     /// once.
-    async fn change<Q: Question>(&self, build: impl Fn(v1::Mutation) -> Q + Send) -> Result<Q::Answer> {
+    pub(crate) async fn change<Q: Question>(
+        &self,
+        build: impl Fn(v1::Mutation) -> Q + Send,
+    ) -> Result<Q::Answer> {
         let build = move |mutation| build(self.fenced(mutation, None));
         self.inner.rpc.mutate(&self.inner.dials, self.operation(), build).await
     }

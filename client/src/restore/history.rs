@@ -46,12 +46,14 @@ pub enum Action {
 impl Candidate {
     /// Pages through the history, unless the listing has named a candidate.
     pub async fn search(&mut self, client: &Client, point: RestorePoint) -> Result<(), DfsError> {
-        // Below feature level 10, a version that came by a rename has the time of its first name. Its number is right.
         let below = self.next_change.as_ref().map_or(u64::MAX, |change| change.position);
         if self.earlier.as_ref().is_some_and(|earlier| earlier.version < below) {
             return Ok(());
         }
-        let (mut cursor, mut next_unix_ms) = (String::new(), 0);
+        // Below feature level 10, a version that came by a rename has the time of its first name, so its number must tell. But a
+        // rename that brings a history along may give its current version a new number.
+        let below = below.saturating_add(self.was_moved_here().into());
+        let (mut cursor, mut next_unix_ms, mut renamed_since) = (String::new(), 0, false);
         let selected = 'pages: loop {
             let page = client.versions(&self.head.path, &cursor).await?;
             for version in page.versions {
@@ -59,6 +61,7 @@ impl Candidate {
                     break 'pages Some(version);
                 }
                 next_unix_ms = version.updated_unix_ms;
+                renamed_since |= version.has_arrived();
             }
             cursor = page.next_cursor;
             if cursor.is_empty() {
@@ -68,6 +71,7 @@ impl Candidate {
         self.earlier = point.earlier(&self.head, selected.as_ref());
         if let Some(earlier) = &mut self.earlier {
             earlier.set_evidence(point.evidence(selected.as_ref(), next_unix_ms));
+            earlier.renamed_since = renamed_since;
             if !earlier.same_as_current && selected.is_some_and(|then| self.head.may_be_same_as(&then)) {
                 earlier.same_as_current = look_up(client, &self.head, earlier.version).await?.same_as_current;
             }
@@ -77,7 +81,9 @@ impl Candidate {
 
     /// Whether the file got this name after the restore point, with its history.
     pub fn was_moved_here(&self) -> bool {
-        self.next_change.as_ref().is_some_and(|change| is_move(change) && change.file_id == self.head.file_id)
+        self.next_change
+            .as_ref()
+            .is_some_and(|change| change.with_history && change.file_id == self.head.file_id)
     }
 
     /// Whether the feed should be asked for [`last_change`](Self::last_change).
@@ -93,7 +99,7 @@ impl Candidate {
     fn is_contradicted(&self, earlier: &EarlierVersion) -> bool {
         self.next_change.as_ref().is_some_and(|change| match change.kind() {
             FileChangeKind::Delete => earlier.version == 0,
-            _ => change.version == earlier.version && !is_move(change),
+            _ => change.version == earlier.version && !change.with_history,
         })
     }
 
@@ -127,7 +133,7 @@ impl Candidate {
         client: &Client,
         point: RestorePoint,
     ) -> Result<Result<EarlierVersion, Gap>, DfsError> {
-        Ok(match (self.version_then(point), &self.earlier) {
+        let found = match (self.version_then(point), &self.earlier) {
             (Err(gap), _) => Err(gap),
             (Ok(version), Some(earlier)) if version == earlier.version => Ok(earlier.clone()),
             (Ok(0), _) => Ok(EarlierVersion::default()),
@@ -135,7 +141,11 @@ impl Candidate {
                 Err(error) if error.code == ErrorCode::NotFound => Err(Gap::VersionGone),
                 found => Ok(found?),
             },
-        })
+        };
+        // The feed also knows of a version that is gone.
+        let renamed_since = self.earlier.as_ref().is_some_and(|earlier| earlier.renamed_since)
+            || self.next_change.as_ref().is_some_and(|change| change.cause() == FileChangeCause::Rename);
+        Ok(found.map(|earlier| EarlierVersion { renamed_since, ..earlier }))
     }
 }
 
@@ -170,6 +180,27 @@ impl Action {
             _ => Self::Restored,
         }
     }
+
+    /// The same, unless that would delete or replace a file that had another name at the restore point.
+    ///
+    /// # Errors
+    /// `not_found`, as for a [`Gap`].
+    pub fn checked(
+        point: RestorePoint,
+        head: &FileInfo,
+        earlier: &EarlierVersion,
+        deletes_newer: bool,
+    ) -> Result<Self, DfsError> {
+        match Self::of(head, earlier, deletes_newer) {
+            action if point.may_displace(head, earlier) => Ok(action),
+            Self::Newer | Self::Unchanged => Ok(Self::Unchanged),
+            Self::Restored | Self::Deleted => {
+                let message =
+                    "it came here by a rename, and may have had another name at that time, so it stays";
+                Err(DfsError::new(ErrorCode::NotFound, message))
+            }
+        }
+    }
 }
 
 /// Whether the first change of a name after a time shows that the name had a file then. For a put that is likely, not certain:
@@ -185,14 +216,7 @@ pub fn shows_a_file_at(next: &FileChange, unix_ms: u64) -> bool {
     } else {
         id >> 80 <= u128::from(unix_ms)
     };
-    is_older && !is_move(next)
-}
-
-/// A rename to a free name, which keeps the file's id and the numbers of its versions.
-fn is_move(change: &FileChange) -> bool {
-    change.kind() == FileChangeKind::Put
-        && change.cause() == FileChangeCause::Rename
-        && change.version != change.position
+    is_older && !next.with_history
 }
 
 async fn look_up(client: &Client, head: &FileInfo, version: u64) -> crate::Result<EarlierVersion> {
@@ -200,8 +224,8 @@ async fn look_up(client: &Client, head: &FileInfo, version: u64) -> crate::Resul
     let then = stat(version).await?;
     let same_as_current = version == head.version
         || (head.may_be_same_as(&then) && stat(head.version).await?.is_same_as(&then));
-    let (unix_ms, size) = (then.updated_unix_ms, then.size);
-    Ok(EarlierVersion { version, unix_ms, size, same_as_current, ..Default::default() })
+    let (unix_ms, size, serial) = (then.updated_unix_ms, then.size, then.serial);
+    Ok(EarlierVersion { version, unix_ms, size, same_as_current, serial, ..Default::default() })
 }
 
 #[cfg(test)]

@@ -32,7 +32,8 @@ Examples:
 
 A bucket has older versions for its trash retention (`dfsctl bucket set --trash-retention`), or with versioning until
 they are deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
-A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.";
+A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.
+Without versioning, so is a file that had another name then and would be deleted or replaced.";
 
 /// Bring back deleted or overwritten files
 #[derive(clap::Args, Debug)]
@@ -281,7 +282,10 @@ async fn prepare(
         }
         (Err(gap), _) => return Err(gap_error(gap, point)),
     };
-    let action = Action::of(&head, &earlier, args.delete);
+    let action = Action::checked(point, &head, &earlier, args.delete).map_err(|error| {
+        CliError::from(error)
+            .with_hint("renames are not undone: `dfsctl mv` the file back, and restore again")
+    })?;
     let if_version = if head.deleted { 0 } else { head.version };
     let (from_version, written_at) =
         (action == Action::Restored).then(|| (earlier.version, format::time(earlier.unix_ms))).unzip();

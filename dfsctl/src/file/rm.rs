@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use dfs_client::restore::PurgeScope;
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Listing, Progress, v1};
 use dfsctl_kit::countdown::Countdown;
 use futures::future::join_all;
@@ -48,7 +49,7 @@ pub(crate) struct RmArgs {
     /// Delete all versions for good, also of files that were deleted before and are kept
     #[arg(long)]
     purge: bool,
-    /// With --purge: only files that are deleted already
+    /// With --purge: only the trash. Other files keep their versions, also those from before a rename
     #[arg(long, requires = "purge", conflicts_with_all = ["version", "if_version"])]
     only_deleted: bool,
     /// Show what would be deleted, and change nothing
@@ -81,6 +82,8 @@ struct Job {
     address: Address,
     /// Its current version, if it was listed.
     listed: Option<u64>,
+    /// With --only-deleted.
+    scope: PurgeScope,
 }
 
 /// Whether a folder marker is all that is at this address. Then it goes without -r, as with rmdir.
@@ -200,14 +203,17 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
 
 /// What is to be deleted at this address. None: a directory that should exist does not.
 async fn collect(client: &Client, address: &Address, args: &RmArgs) -> Result<Option<Vec<Job>>, CliError> {
-    let (mut jobs, mut any) = (Vec::new(), false);
+    let (mut jobs, mut any, scope) = (Vec::new(), false, PurgeScope::Trash);
     if args.recursive {
         let deleted = if args.purge { Deleted::Included } else { Deleted::Hidden };
         let mut listed = std::pin::pin!(files_under(client, address, deleted));
-        while let Some((key, info)) = listed.try_next().await? {
-            any = true;
-            if info.deleted || !args.only_deleted {
-                jobs.push(Job { address: address.join(&key), listed: Some(info.version) });
+        if args.only_deleted {
+            jobs = collect_trash(client, address).await?;
+            any = !jobs.is_empty() || listed.try_next().await?.is_some();
+        } else {
+            while let Some((key, info)) = listed.try_next().await? {
+                any = true;
+                jobs.push(Job { address: address.join(&key), listed: Some(info.version), scope });
             }
         }
         if any || address.is_directory() {
@@ -219,7 +225,26 @@ async fn collect(client: &Client, address: &Address, args: &RmArgs) -> Result<Op
     if !(address.key.ends_with('/') && is_empty_folder(client, address).await?) {
         address.file()?;
     }
-    Ok(Some(vec![Job { address: address.clone(), listed: None }]))
+    Ok(Some(vec![Job { address: address.clone(), listed: None, scope }]))
+}
+
+/// In a bucket without files, no moved file lives on. All goes then, so that the bucket can be removed.
+async fn collect_trash(client: &Client, directory: &Address) -> Result<Vec<Job>, CliError> {
+    let mut live = std::pin::pin!(files_under(client, directory, Deleted::Hidden));
+    let is_empty_bucket = directory.key.is_empty() && live.try_next().await?.is_none();
+    let scope = if is_empty_bucket { PurgeScope::WithMoved } else { PurgeScope::Trash };
+    let (mut jobs, mut cursor, folder) = (Vec::new(), String::new(), directory.folder());
+    loop {
+        let (markers, next) = scope.page(client, &directory.bucket, &directory.prefix(), &cursor).await?;
+        jobs.extend(markers.iter().filter_map(|marker| {
+            let address = directory.join(marker.path.strip_prefix(&folder)?);
+            Some(Job { address, listed: Some(marker.version), scope })
+        }));
+        if next.is_empty() {
+            return Ok(jobs);
+        }
+        cursor = next;
+    }
 }
 
 async fn confirm_purge(bucket: &Address, count: usize) -> Result<(), CliError> {
@@ -245,10 +270,8 @@ async fn delete(
     if let Some(version) = args.version {
         file = file.at_version(version);
     }
-    // 0 holds while the file is deleted, so one that is put again meanwhile stays.
-    let if_version = if args.only_deleted { Some(0) } else { args.if_version };
     let request = v1::DeleteRequest {
-        if_version,
+        if_version: args.if_version,
         purge: args.purge,
         bypass_retention: args.bypass,
         keep_shares: args.keep_shared,
@@ -257,19 +280,7 @@ async fn delete(
     let version = match (args.dry_run, job.listed) {
         (true, Some(listed)) => Ok(listed),
         (true, None) => client.stat(file).await.and_then(|info| would_delete(&info, args)),
-        (false, Some(marker)) if args.only_deleted => {
-            match client.purge_deleted(&job.address.path(), marker).await {
-                // A cluster with full disks must be able to empty its trash before it is upgraded.
-                Err(error)
-                    if matches!(error.code, ErrorCode::Unimplemented | ErrorCode::FailedPrecondition) =>
-                {
-                    let purged = client.delete_as(file, request).await;
-                    unchecked.fetch_or(purged.is_ok(), Ordering::Relaxed);
-                    purged.map(|done| done.version)
-                }
-                purged => purged.map(|done| done.version),
-            }
-        }
+        (false, _) if args.only_deleted => purge_deleted(client, job, args, unchecked).await,
         (false, _) => client.delete_as(file, request).await.map(|done| {
             ended
                 .lock()
@@ -280,18 +291,46 @@ async fn delete(
     };
     match version {
         Err(error) if args.force && error.code == ErrorCode::NotFound => Ok(None),
-        Err(error) if args.only_deleted && error.code == ErrorCode::VersionMismatch => {
-            let why = if job.listed.is_some() { "has changed since it was listed" } else { "is not deleted" };
-            Err(DfsError::new(error.code, format!("it {why}, so it stays")).into())
-        }
         version => explained(client, &job.address, version, "use -r to delete all of it").await.map(Some),
     }
 }
 
+async fn purge_deleted(
+    client: &Client,
+    job: &Job,
+    args: &RmArgs,
+    unchecked: &AtomicBool,
+) -> dfs_client::Result<u64> {
+    let path = job.address.path();
+    let marker = match job.listed {
+        Some(marker) => marker,
+        None => would_delete(&client.stat(&path).await?, args)?,
+    };
+    let purged = match job.scope.purge(client, &path, marker).await {
+        // A cluster with full disks must be able to empty its trash before it is upgraded. It has no moved markers.
+        Err(error) if matches!(error.code, ErrorCode::Unimplemented | ErrorCode::FailedPrecondition) => {
+            // 0 holds while the file is deleted, so one that is put again meanwhile stays.
+            let request = v1::DeleteRequest { if_version: Some(0), purge: true, ..Default::default() };
+            let purged = client.delete_as(&path, request).await;
+            unchecked.fetch_or(purged.is_ok() && job.listed.is_some(), Ordering::Relaxed);
+            purged
+        }
+        purged => purged,
+    };
+    Ok(purged?.version)
+}
+
 fn would_delete(info: &v1::FileInfo, args: &RmArgs) -> dfs_client::Result<u64> {
     let current = if info.deleted { 0 } else { info.version };
-    let expected = if args.only_deleted { Some(0) } else { args.if_version };
-    match (args.version, expected) {
+    match (args.version, args.if_version) {
+        _ if args.only_deleted && !info.deleted => {
+            Err(DfsError::new(ErrorCode::VersionMismatch, "it is not deleted, so it stays"))
+        }
+        _ if args.only_deleted && info.moved => {
+            let message =
+                "it was moved, and is not in the trash: --purge alone deletes its versions from before that";
+            Err(DfsError::new(ErrorCode::VersionMismatch, message))
+        }
         (None, Some(expected)) if expected != current => {
             Err(DfsError::new(ErrorCode::VersionMismatch, format!("the current version is {current}")))
         }

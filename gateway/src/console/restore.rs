@@ -131,7 +131,15 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
     for (head, earlier) in page.changed {
         // A file that is written meanwhile is left alone.
         let if_version = if head.deleted { 0 } else { head.version };
-        match Action::of(&head, &earlier, form.delete_newer) {
+        let action = match Action::checked(request.point, &head, &earlier, form.delete_newer) {
+            Ok(action) => action,
+            Err(_) if pass == Pass::Deletes => continue,
+            Err(error) => {
+                failed.push(gap_failure(head.path, "came_by_rename", error));
+                continue;
+            }
+        };
+        match action {
             Action::Deleted if !deletes_now => next_pass = Pass::CopiesBeforeDeletes,
             Action::Restored if pass == Pass::Deletes => {}
             Action::Restored | Action::Deleted if page.changed_meanwhile.contains(&head.path) => {
@@ -231,13 +239,13 @@ fn failures(
             Gap::VersionGone => "version_gone",
             Gap::Unproven => "history_gap",
         };
-        FileFailure {
-            code,
-            reason: code.to_owned(),
-            ..FileFailure::new(path, DfsError::new(ErrorCode::NotFound, gap.message(point)))
-        }
+        gap_failure(path, code, DfsError::new(ErrorCode::NotFound, gap.message(point)))
     });
     gaps.chain(errors.into_iter().map(|(path, error)| FileFailure::new(path, error))).collect()
+}
+
+fn gap_failure(path: String, code: &'static str, error: DfsError) -> FileFailure {
+    FileFailure { code, reason: code.to_owned(), ..FileFailure::new(path, error) }
 }
 
 fn invalid(message: &str) -> DfsError {

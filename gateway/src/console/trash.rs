@@ -3,10 +3,9 @@
 //! A folder is deleted file by file, and nothing records which deletes belong together. So a deletion is a run of one user's
 //! deletes without a pause. An id in each delete marker would be exact, but S3 tools and older clients would not send it.
 
-use dfs_client::restore::trash_page;
-use dfs_client::v1::list_entry::Kind;
+use dfs_client::restore::{PurgeScope, trash_page};
 use dfs_client::v1::{EndedShares, FileInfo};
-use dfs_client::{Client, Condition, DfsError, ErrorCode, Listing, Result};
+use dfs_client::{Client, Condition, DfsError, ErrorCode, Result};
 use dfs_types::path::split_path;
 use futures::{StreamExt as _, stream};
 use serde::{Deserialize, Serialize};
@@ -73,10 +72,8 @@ pub async fn list_deletions(client: &Client, form: DeletionsForm) -> Result<Valu
 
 pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
     let (bucket, prefix) = folder(&form.path)?;
-    let (files, next_cursor) = match form.with_moved {
-        true => markers_page(client, &bucket, prefix, &form.cursor).await?,
-        false => trash_page(client, &bucket, prefix, &form.cursor).await?,
-    };
+    let scope = if form.with_moved { PurgeScope::WithMoved } else { PurgeScope::Trash };
+    let (files, next_cursor) = scope.page(client, &bucket, prefix, &form.cursor).await?;
     let listed = files.len();
     let seen: Vec<(String, u64)> = files
         .into_iter()
@@ -84,7 +81,7 @@ pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
         .map(|marker| (marker.path, marker.version))
         .collect();
     let count = seen.len();
-    let (failed, _) = delete_all(client, seen, Removal::Purge).await;
+    let (failed, _) = delete_all(client, seen, Removal::Purge(scope)).await;
     Ok(json!({
         "purged": count - failed.len(),
         "newer": listed - count,
@@ -93,27 +90,11 @@ pub async fn purge(client: &Client, form: PurgeForm) -> Result<Value> {
     }))
 }
 
-async fn markers_page(
-    client: &Client,
-    bucket: &str,
-    prefix: &str,
-    cursor: &str,
-) -> Result<(Vec<FileInfo>, String)> {
-    let listing =
-        Listing { include_deleted: true, cursor: cursor.to_owned(), ..Listing::under(bucket, prefix) };
-    let page = client.list(listing).await?;
-    let markers = page.entries.into_iter().filter_map(|entry| match entry.kind? {
-        Kind::File(info) if info.deleted => Some(info),
-        _ => None,
-    });
-    Ok((markers.collect(), page.next_cursor))
-}
-
 #[derive(Clone, Copy)]
 pub enum Removal {
     Delete,
     /// Of a deleted file. The version is that of its delete marker.
-    Purge,
+    Purge(PurgeScope),
 }
 
 /// Deletes each path if it has this version. Returns those that stay, and the shares of the folders that this has emptied.
@@ -147,7 +128,7 @@ async fn delete(
     let condition = Condition { if_version: Some(version), ..Condition::default() };
     let removed = match removal {
         Removal::Delete => client.delete(path.clone(), condition, false).await,
-        Removal::Purge => client.purge_deleted(&path, version).await,
+        Removal::Purge(scope) => scope.purge(client, &path, version).await,
     };
     (path, removed.map(|removed| removed.ended_shares.unwrap_or_default()))
 }

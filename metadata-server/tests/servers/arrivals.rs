@@ -43,7 +43,12 @@ async fn listed(client: &mut Client) -> v1::FileInfo {
 async fn a_file_that_was_written_and_deleted_after_the_list_is_not_purged() {
     let server = TestServer::start().await;
     let mut admin = with_bucket(&server).await;
-    let purge = |version| v1::PurgeDeletedRequest { mutation: mutation(), path: "/data/a".into(), version };
+    let purge = |version| v1::PurgeDeletedRequest {
+        mutation: mutation(),
+        path: "/data/a".into(),
+        version,
+        with_moved: false,
+    };
     put_and_delete(&mut admin, "/data/a").await;
     let seen = listed(&mut admin).await.version;
     let later = put_and_delete(&mut admin, "/data/a").await;

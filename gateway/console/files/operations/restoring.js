@@ -91,8 +91,8 @@ export async function restore(entries, position) {
 const purging = (path, position) => ({ method: "PurgeTrash", request: { path, position } });
 
 const forGood = () =>
-  html`with all their earlier versions. <strong>Nobody can bring them back.</strong> Files that are not in the trash stay.
-    If one was moved or renamed and its old name is here, it loses the versions from before that.`;
+  html`with all their earlier versions. <strong>Nobody can bring them back.</strong> Files that are not in the trash stay,
+    and keep their versions from before a move.`;
 
 /** @param {Entry[]} entries @param {string} position */
 export async function purge(entries, position) {

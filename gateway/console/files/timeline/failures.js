@@ -7,6 +7,7 @@ const GAPS = {
   file_gone: "It was renamed, moved or deleted for good",
   version_gone: "Its version of then is no longer kept",
   history_gap: "Its history has a gap, so its version of then is not known",
+  came_by_rename: "It came here by a move, and was left alone. Move it back, and restore again",
   version_mismatch: "It has changed meanwhile, and was left alone",
   limit_exceeded: "Its history is too long to search here",
 };

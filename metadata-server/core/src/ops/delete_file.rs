@@ -13,11 +13,11 @@ use crate::rows::heads::Heads;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Tail};
-use crate::rules::features::{RELEASE_0_5, RELEASE_0_10};
+use crate::rules::features::{RELEASE_0_5, RELEASE_0_10, RELEASE_0_12};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
 use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
-use crate::rules::{buckets, imports, locks, lower, version_times, versioning};
+use crate::rules::{buckets, imports, locks, lower, trash, version_times, versioning};
 
 pub(super) fn check(c: &v1::DeleteFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -25,6 +25,11 @@ pub(super) fn check(c: &v1::DeleteFile) -> Check {
     imports::check(c.origin.as_ref(), None)?;
     if c.origin.is_some() && (c.purge || c.version.is_some()) {
         return Err(invalid("only a delete that leaves a delete marker can have an origin"));
+    }
+    if c.moved_marker != 0 && (!c.purge || c.if_marker.is_none() || c.version.is_some()) {
+        return Err(invalid(
+            "only the purge of a named delete marker can spare the versions of a moved file",
+        ));
     }
     if c.file_id.is_empty() { Ok(()) } else { forms::id(&c.file_id, "file id") }
 }
@@ -60,6 +65,18 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
     }
     let (file_id, version) = match (&head, one) {
         (Some(head), Some(version)) => return drop_one(ctx, bucket_id, &bucket, c, head, version),
+        (Some(head), None) if c.moved_marker != 0 => {
+            if ctx.feature_level()? < RELEASE_0_12 {
+                return refuse(ErrorCode::FailedPrecondition, "sparing a moved file needs feature level 12");
+            }
+            let has_more = trash::purge_above(ctx, (bucket_id, &c.key), head, c.moved_marker)?;
+            return Ok(v1::CommandResult {
+                file_id: head.file_id.clone(),
+                version: head.version,
+                count: has_more.into(),
+                ..Default::default()
+            });
+        }
         (Some(head), None) if c.purge => {
             let file_id = file_of(head)?;
             purge(ctx, bucket_id, &bucket, c, head, file_id)?;

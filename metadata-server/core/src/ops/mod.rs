@@ -204,6 +204,8 @@ mod shared_bytes_tests;
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
+mod trash_tests;
+#[cfg(test)]
 mod upload_link_tests;
 #[cfg(test)]
 mod version_time_tests;

@@ -1,5 +1,7 @@
 //! Pages of a change feed, and the notification rules of buckets.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1;
 use dfs_types::{BucketId, DfsError, ErrorCode, Step};
 
@@ -79,6 +81,7 @@ impl Authorized<ChangeFeed> {
                     return Ok(page);
                 }
                 scanned += entry.changes.len().max(entry.events.len());
+                note_moved_histories(&mut entry);
                 entry.changes.retain(|change| change.key.starts_with(&self.listing.prefix));
                 // An event about an old version can name a deleted file.
                 let is_visible = |key: &String| {
@@ -95,6 +98,18 @@ impl Authorized<ChangeFeed> {
             }
         }
         Ok(FeedPage { cursor: now, more: false, ..page })
+    }
+}
+
+/// Only both halves of a rename show whether the history has moved, and a reader may see just one of them.
+fn note_moved_histories(entry: &mut v1::FeedEntryRow) {
+    if entry.cause() == v1::FileChangeCause::Rename {
+        let is_put = |change: &&mut v1::HeadChange| change.kind() == v1::FileChangeKind::Put;
+        let (puts, deletes): (Vec<_>, Vec<_>) = entry.changes.iter_mut().partition(is_put);
+        let left: BTreeSet<_> = deletes.iter().map(|change| &change.file_id).collect();
+        for put in puts {
+            put.with_history = left.contains(&put.file_id);
+        }
     }
 }
 

@@ -68,6 +68,7 @@ pub use crate::rules::publishing::Waiting;
 pub use crate::rules::replacement::{may_be_replaced, may_return};
 pub use crate::rules::requests::{first_try, keeps_fingerprints, request_id_reused};
 pub use crate::rules::roster::Holder;
+pub use crate::rules::trash::{MovedMarkerSearch, find_moved_marker};
 pub use crate::rules::versioning::has_versions;
 pub use crate::rules::wrapped_keys::KeyOf;
 pub use audit::{

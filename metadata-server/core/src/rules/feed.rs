@@ -198,6 +198,7 @@ fn head_change(Tail(key): Tail, kind: FileChangeKind, head: v1::HeadRow, level: 
         sealed_etag,
         marker,
         own_id,
+        with_history: false,
         serial,
         born_unix_ms,
     }

@@ -58,6 +58,7 @@ pub(crate) mod signing_keys;
 pub(crate) mod stripes;
 pub(crate) mod tags;
 pub(crate) mod temporary_files;
+pub(crate) mod trash;
 pub(crate) mod upload_links;
 pub(crate) mod uploads;
 pub(crate) mod usage;

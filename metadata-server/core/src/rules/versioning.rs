@@ -15,10 +15,10 @@ use dfs_proto::v1;
 use dfs_proto::v1::Versioning;
 use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 
-use super::features::needs_0_5;
+use super::features::{RELEASE_0_12, needs_0_5};
 use super::usage::{self, Content, Part};
 use super::versions::{drop_version, file_of, head_for, retire, unused_id};
-use super::{lower, shared_bytes, version_times, versions};
+use super::{lower, shared_bytes, trash, version_times, versions};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -67,6 +67,7 @@ pub(crate) fn replace(
     file_id: FileId,
     old: &v1::HeadRow,
 ) -> Result<(), RowError> {
+    trash::note_replaced(ctx, bucket_id, file_id, old)?;
     if !old.deleted || old.marker {
         version_times::replace(ctx, file_id, old.version)?;
     }
@@ -182,6 +183,8 @@ pub(crate) fn delete_with_origin(
     };
     let row = v1::VersionRow {
         marker: true,
+        // It deletes nothing, so it puts nothing into the trash.
+        moved: head.is_some_and(|head| head.moved) && ctx.feature_level()? >= RELEASE_0_12,
         origin,
         own_id: gives_ids(bucket),
         owner: ctx.caller.to_vec().into(),

@@ -102,6 +102,7 @@ pub(crate) fn read_page(
                 serial: serials::or_derived(head.serial, &head.file_id),
                 born_unix_ms: head.born_unix_ms,
                 folder_bytes: entry.folder_bytes(head.kind()),
+                with_history: head.with_history,
             })
         };
         let shown = entry.changes.iter().map(&mut show).collect::<Result<Vec<_>, _>>()?;

@@ -16,4 +16,5 @@ mod listed_metadata;
 mod locks;
 mod read_token;
 mod rename_prefix;
+mod trash;
 mod versions;

@@ -17,6 +17,7 @@ use metadata_core::query::{self, FileView, ListParams, RowBudget};
 use super::labels::{Etags, seal_etag};
 use super::listed_metadata::page_limit;
 use super::read::history_info;
+use super::trash::ListedMarker;
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::uploads::transaction::{check_compression, check_metadata};
 use crate::handlers::users::principals::name_of;
@@ -44,6 +45,17 @@ impl<'v> OwnerNames<'v> {
         let name = name_of(self.view, owner)?;
         self.known.insert(owner.clone(), name.clone());
         Ok(name)
+    }
+}
+
+pub(super) fn delete_response(result: v1::CommandResult) -> v1::DeleteResponse {
+    v1::DeleteResponse {
+        file_id: result.file_id,
+        version: result.version,
+        position: result.position,
+        own_id: result.own_id,
+        marker: result.marker,
+        ended_shares: result.ended_shares.map(|ended| *ended),
     }
 }
 
@@ -147,28 +159,14 @@ impl Session {
     }
 
     pub async fn delete(&self, request: v1::DeleteRequest) -> Result<v1::DeleteResponse, DfsError> {
-        self.delete_file(request, None).await
+        Ok(delete_response(self.delete_file(request, None).await?))
     }
 
-    pub(crate) async fn purge_deleted(
-        &self,
-        request: v1::PurgeDeletedRequest,
-    ) -> Result<v1::DeleteResponse, DfsError> {
-        let file = v1::FileSelector { by: Some(v1::file_selector::By::Path(request.path)), version: None };
-        let purge = v1::DeleteRequest {
-            mutation: request.mutation,
-            file: Some(file),
-            purge: true,
-            ..Default::default()
-        };
-        self.delete_file(purge, Some(request.version)).await
-    }
-
-    async fn delete_file(
+    pub(super) async fn delete_file(
         &self,
         request: v1::DeleteRequest,
-        if_marker: Option<u64>,
-    ) -> Result<v1::DeleteResponse, DfsError> {
+        listed: Option<ListedMarker>,
+    ) -> Result<v1::CommandResult, DfsError> {
         let selector = request.file.clone().unwrap_or_default();
         let whole = Some(v1::FileSelector { version: None, ..selector.clone() });
         // In a bucket without versioning this is the file itself.
@@ -203,7 +201,7 @@ impl Session {
             self.require_scope(ScopeRequest::LiftLock(&bucket.name, &key))?;
         }
         // Older members would apply the command without this condition.
-        if if_marker.is_some() {
+        if listed.is_some() {
             require_level(&self.local()?, RELEASE_0_10)
                 .map_err(|error| error.context("purging only what was listed"))?;
         }
@@ -217,22 +215,15 @@ impl Session {
             version,
             if_version: request.if_version,
             purge: request.purge,
-            if_marker,
+            if_marker: listed.map(|listed| listed.version),
+            moved_marker: listed.map_or(0, |listed| listed.moved_marker),
             mark_missing: request.mark_missing,
             only_kept: request.only_kept,
             origin: self.permitted_origin(request.origin)?,
             bypass_retention: request.bypass_retention,
             keep_shares: request.keep_shares,
         });
-        let result = self.propose(&request.mutation, kind).await?;
-        Ok(v1::DeleteResponse {
-            file_id: result.file_id,
-            version: result.version,
-            position: result.position,
-            own_id: result.own_id,
-            marker: result.marker,
-            ended_shares: result.ended_shares.map(|ended| *ended),
-        })
+        self.propose(&request.mutation, kind).await
     }
 
     pub async fn rename(&self, request: v1::RenameRequest) -> Result<v1::FileInfo, DfsError> {
