@@ -10,6 +10,9 @@ from readers import play
 # The bucket, and the steps. A step without a role is the owner's.
 CASES = {
     "emptying_spares_versions_of_moved_files": "versioned: put p/x; put p/x; mv p/ q/; empty /",
+    "emptying_spares_them_under_a_reused_name": "versioned: put p/x; put p/x; mv p/x p/y; put p/x; rm p/x; empty /",
+    "emptying_spares_them_unversioned": "default: put p/x; put p/x; put p/y; mv p/x p/y; put p/x; rm p/x; empty /",
+    "restore_spares_file_moved_over_another": "default: put p/x; put p/y; mark; mv p/x p/y; rewind /",
     "restore_spares_renamed_folder": "prefix-policy: put q/x; mark; writer mv q/ r/; rewind / delete",
     "restore_spares_renamed_folder_with_tags": "tag-policy: put q/x; mark; writer mv q/ r/; rewind r/ delete",
     "undo_of_replace_exposes_nothing": "default: put p/x; put p/y; link p/x; move p/x p/y; undo",

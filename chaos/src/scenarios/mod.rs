@@ -88,6 +88,7 @@ mod processors;
 mod prove;
 mod prove_evm;
 mod quotas;
+mod readers;
 mod reads;
 mod rebalance;
 mod recovery;
@@ -222,6 +223,8 @@ pub const SCENARIOS: &[Scenario] = &[
     events::UPGRADE,
     folders::RESTORE,
     restore_gaps::RESTORE_GAPS,
+    readers::CASES,
+    readers::SEEDS,
     clones::CLONE_AS_OF,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,

@@ -1,6 +1,7 @@
 //! `dfsctl restore` where versions came by a rename, or are missing in a history.
 
 use anyhow::{Result, ensure};
+use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
 use super::{Context, Scenario};
 use crate::shell::Shell;
@@ -8,7 +9,7 @@ use crate::shell::Shell;
 pub const RESTORE_GAPS: Scenario = Scenario {
     name: "restore-gaps",
     about: "A version that arrives by a rename has the time of the rename. A restore names each file whose version is gone, and \
-            installs no older one.",
+            installs no older one. Neither a restore nor emptying the trash takes a renamed file or its versions.",
     run,
     ..Scenario::DEFAULT
 };
@@ -23,7 +24,39 @@ const CASES: &[Case] = &[
     (
         "onto",
         TRASH,
-        &["final=old", "draft=new", "mark", "mv @draft @final", "!draft: its version", "final?old"],
+        &[
+            "final=old",
+            "draft=new",
+            "mark",
+            "mv @draft @final",
+            "!draft: its version",
+            "!final: it came",
+            "final?new",
+        ],
+    ),
+    ("onto-edited", TRASH, &["a=old", "b=new", "mark", "mv @b @a", "a=later", "!b: its version", "a?old"]),
+    ("onto-trash", TRASH, &["a=old", "rm @a", "b=new", "mark", "mv @b @a", "!a: it came", "a?new"]),
+    (
+        "onto-suspended",
+        VERSIONS,
+        &["bucket set $ --versioning suspended", "b=1", "mark", "mv @b @a", "!a: it came", "a?1"],
+    ),
+    ("new-and-moved", TRASH, &["mark", "tmp=1", "mv @tmp @a", "+deleted a"]),
+    // The first rename meets deleted names, so its versions share a number. The second one numbers them anew.
+    (
+        "renumbered",
+        TRASH,
+        &[
+            "q/a=0",
+            "rm @q/a",
+            "p/a=1",
+            "mv -r -T @p/ @q/",
+            "mark",
+            "mv -r -T @q/ @r/",
+            "r/a=2",
+            "!q/a: its version",
+            "r/a?1",
+        ],
     ),
     ("onto-versions", VERSIONS, &["a=old", "b=new", "mark", "mv @b @a", "+restored a,restored b", "a?old"]),
     ("swap", TRASH, &["a=old", "b=new", "mark", "mv @a @c", "mv @b @a", "!a: its version", "a?new", "c?old"]),
@@ -45,6 +78,7 @@ fn run(_: &Context) -> Result<()> {
     let mut results: Vec<_> = CASES.iter().map(|case| (case.0, play(&shell, case))).collect();
     results.push(("undelete", undelete(&shell)));
     results.push(("times", times(&shell)));
+    results.push(("emptied", emptied(&shell)));
     let failed: Vec<_> = results
         .iter()
         .filter_map(|(name, result)| Some(format!("{name}: {:#}", result.as_ref().err()?)))
@@ -86,6 +120,30 @@ fn undelete(shell: &Shell) -> Result<()> {
     shell.fails("restore dfs://undelete/a", 3, "no longer kept")?;
     shell.does("restore dfs://undelete/a --allow-gaps", &["restored a"])?;
     shell.has("dfs://undelete/a", "1")
+}
+
+/// A name is moved away and used again, with more versions than one command drops.
+fn emptied(shell: &Shell) -> Result<()> {
+    play(shell, &("emptied", VERSIONS, &["a=1", "a=2", "b=3", "mv @a @c", "mv @b @d"]))?;
+    let (empty, runtime) = ("rm -r --purge --only-deleted dfs://emptied/", tokio::runtime::Runtime::new()?);
+    let client = runtime.block_on(dfs_client::Client::connect(shell.0.config()?))?;
+    for _ in 0..=MAX_CHUNKS_PER_BACKGROUND_COMMAND {
+        runtime.block_on(client.copy("/emptied/d", "/emptied/a", Default::default()))?;
+    }
+    shell.text("rm dfs://emptied/a")?;
+    shell.fails("rm --purge --only-deleted dfs://emptied/b", 4, "it was moved")?;
+    for purged in [1, 0] {
+        let report = shell.json(empty)?;
+        ensure!(report["files"].as_array().is_some_and(|files| files.len() == purged), "{report}");
+    }
+    for (path, kept) in [("/emptied/a", 2), ("/emptied/b", 1)] {
+        let versions = runtime.block_on(client.versions(path, ""))?.versions;
+        ensure!(versions.iter().filter(|version| !version.deleted).count() == kept, "{versions:?}");
+    }
+    // As a script does that removes a bucket.
+    ["rm -r dfs://emptied/", empty, "bucket rm emptied"]
+        .into_iter()
+        .try_for_each(|line| shell.text(line).map(drop))
 }
 
 /// These times are `Last-Modified`.

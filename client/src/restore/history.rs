@@ -281,6 +281,33 @@ mod tests {
     }
 
     #[test]
+    fn a_file_goes_only_if_it_was_born_later_or_is_the_restored_one() {
+        use Action::{Deleted, Restored};
+        let file =
+            |serial, born_unix_ms| FileInfo { serial, born_unix_ms, ..candidate(0, Evidence::None).head };
+        let then = |version, serial| EarlierVersion { version, serial, ..Default::default() };
+        let with_id = |version_id: &str| FileInfo { version_id: version_id.to_owned(), ..file(7, 1000) };
+        let older_row = FileInfo { created_unix_ms: 2000, ..file(0, 0) };
+        for (head, earlier, want) in [
+            (file(7, 1001), then(0, 0), Some(Deleted)),
+            (file(7, 1000), then(0, 0), None),
+            (file(7, 1001), then(10, 8), Some(Restored)),
+            (file(7, 1000), then(10, 7), Some(Restored)),
+            (file(7, 1000), then(10, 8), None),
+            (file(7, 1000), then(10, 0), None),
+            (with_id("30"), then(0, 0), Some(Deleted)),
+            (with_id("null"), then(0, 0), None),
+            (file(0, 0), then(10, 0), Some(Restored)),
+            (older_row.clone(), then(0, 0), Some(Deleted)),
+            (older_row.clone(), EarlierVersion { renamed_since: true, ..then(0, 0) }, None),
+            (FileInfo { arrived_position: 30, ..older_row }, then(0, 0), None),
+        ] {
+            assert_eq!(Action::checked(THEN, &head, &earlier, true).ok(), want, "{head:?} {earlier:?}");
+        }
+        assert_eq!(Action::checked(THEN, &file(7, 1000), &then(0, 0), false).ok(), Some(Action::Unchanged));
+    }
+
+    #[test]
     fn a_put_shows_an_earlier_file_only_by_the_age_of_its_id() {
         let put = |file_id: Vec<u8>| FileChange {
             file_id: file_id.into(),

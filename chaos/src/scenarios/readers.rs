@@ -1,0 +1,50 @@
+//! Who reads which bytes after moves, restores, shares and publications. The oracle is in `chaos/access/`.
+
+use std::process::Command;
+
+use anyhow::Result;
+
+use super::{Scenario, amount};
+use crate::cluster::checked;
+use crate::faults::needs;
+use crate::python;
+use crate::scenario::{Tier, Weight};
+
+pub const CASES: Scenario = Scenario {
+    name: "access-cases",
+    about: "Fixed scripts of moves, restores, saves, revocations and publications expose no file and lose none.",
+    run: |_| {
+        let cases = std::env::var("CHAOS_CASES").unwrap_or_default();
+        run("cases.py", |command| command.args(cases.split([',', ' ']).filter(|name| !name.is_empty())))
+    },
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const SEEDS: Scenario = Scenario {
+    name: "access-seeds",
+    about: "Four users take seeded steps in each kind of bucket. No reader gains a file unasked, and none vanishes unless a \
+            step deletes it.",
+    run: |_| {
+        run("readers.py", |command| command.env("CHAOS_STEPS", amount("CHAOS_STEPS", 60, 300).to_string()))
+    },
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+/// The script starts its own cluster. Its namespaces end all servers and mounts with it.
+fn run(script: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
+    let interpreter = python::for_mounts(true)?;
+    needs::program(&["ip"], "iproute2")?;
+    let node = needs::installed("programs.sh", "chaos/console/programs.txt")?;
+    let inherited = std::env::var_os("PATH").unwrap_or_default();
+    let path = std::env::join_paths([node].into_iter().chain(std::env::split_paths(&inherited)))?;
+    let (mut isolated, scratch) = (Command::new("unshare"), tempfile::tempdir()?);
+    isolated.args(["--net", "--pid", "--kill-child", "--mount-proc"]).arg(interpreter);
+    let mut command = python::script_without_cluster(isolated, &format!("access/{script}"), scratch.path())?;
+    command.env("PATH", path).env("HOME", scratch.path()).env_remove("DFSCTL_CONFIG");
+    print!("{}", String::from_utf8(checked(script, adjust(&mut command).output()?)?)?);
+    Ok(())
+}
