@@ -87,6 +87,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Few commands end shares, and few links have details.
         .boxed(".dfs.v1.CommandResult.ended_shares")
         .boxed(".dfs.v1.FileInfo.ended_shares")
+        .boxed(".dfs.v1.Bucket.ended_shares")
         .boxed(".dfs.v1.PutLink.details")
         .codec_path("crate::codec::SizedCodec")
         // The clients and servers of the services need tonic; the messages do not.

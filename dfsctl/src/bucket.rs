@@ -14,9 +14,11 @@ use crate::access_level::{Share, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::erasure_choice::ErasureChoice;
+use crate::file::folder_links::LinkReport;
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
+use crate::link::links_json;
 use crate::notifications::{self, NotifyArgs};
 use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quota, table};
 
@@ -320,7 +322,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Show { name } => {
             let mut bucket = client.bucket(&name).await?;
             let backlog = Backlog::of_bucket(&client, &mut bucket).await?;
-            show_with(&bucket, backlog, context)
+            show_with(&bucket, backlog, None, context)
         }
         BucketCommand::Set { name, settings, owner, publish, dry_run, wait, countdown } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
@@ -355,23 +357,24 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             }
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
+            let ended = name_ended_links(&bucket, context);
             if wait {
                 bucket = bucket_conversion::wait(&client, bucket, context).await?;
-                return show_with(&bucket, Backlog::Exactly(0), context);
+                return show_with(&bucket, Backlog::Exactly(0), Some(ended), context);
             }
-            show(&bucket, context)
+            show_with(&bucket, Backlog::of_cluster(&bucket), Some(ended), context)
         }
         BucketCommand::Share { bucket, with, share } => {
             let actions = share.actions();
             if actions == 0 {
                 return Err(CliError::usage("say what they may do: --read, --write, --edit or --manage"));
             }
-            show(&client.share_bucket(&bucket, &with, actions).await?, context)
+            show_changed(&client.share_bucket(&bucket, &with, actions).await?, context)
         }
         BucketCommand::Unshare { bucket, with } => {
             let bucket = client.share_bucket(&bucket, &with, 0).await?;
             held_revocation::warn(bucket.position, context.output);
-            show(&bucket, context)
+            show_changed(&bucket, context)
         }
         BucketCommand::Policy { bucket, set, clear } => {
             if set.is_some() || clear {
@@ -492,11 +495,32 @@ fn long_list(buckets: &[v1::Bucket]) -> String {
 }
 
 fn show(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
-    show_with(bucket, Backlog::of_cluster(bucket), context)
+    show_with(bucket, Backlog::of_cluster(bucket), None, context)
 }
 
-fn show_with(bucket: &v1::Bucket, backlog: Backlog, context: &Context) -> Result<(), CliError> {
-    let value = bucket_json(bucket);
+fn show_changed(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
+    show_with(bucket, Backlog::of_cluster(bucket), Some(name_ended_links(bucket, context)), context)
+}
+
+/// Those whose makers have lost their access by this change. Returns them as JSON.
+fn name_ended_links(bucket: &v1::Bucket, context: &Context) -> Value {
+    let mut links = LinkReport::default();
+    links.record(bucket.ended_shares.as_deref().cloned().unwrap_or_default());
+    links.ended_lines().iter().for_each(|line| context.output.note(line));
+    links.warn(context.output);
+    json!(links_json(&links.ended))
+}
+
+fn show_with(
+    bucket: &v1::Bucket,
+    backlog: Backlog,
+    ended_links: Option<Value>,
+    context: &Context,
+) -> Result<(), CliError> {
+    let mut value = bucket_json(bucket);
+    if let Some(links) = ended_links {
+        value["ended_links"] = links;
+    }
     if let Some(text) = public(bucket) {
         context.output.note(text);
     }

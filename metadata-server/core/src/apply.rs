@@ -11,6 +11,7 @@ use crate::ops::ctx::{Fault, NO_FACTS};
 pub use crate::rules::features::{
     LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, RELEASE_0_12, require_level,
 };
+pub use crate::rules::saves::is_backup_name;
 
 /// The only entry format there is.
 pub const ENTRY_FORMAT: u32 = 1;

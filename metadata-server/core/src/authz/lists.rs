@@ -11,7 +11,7 @@ use dfs_types::limits::MAX_LISTED_GRANTS;
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 
 use super::policies::FACTS;
-use super::{ALL_USERS, EVERYONE};
+use super::{ALL_USERS, EVERYONE, stands_for_many};
 use crate::rules::forms::{self, Check, invalid};
 
 const CANNED: &str = "x-amz-acl";
@@ -163,6 +163,11 @@ pub fn owner_of_file<'a>(bucket: &'a v1::BucketRow, version: &'a v1::VersionRow)
         Some(list) if list.owner.is_empty() => &version.owner,
         Some(list) => &list.owner,
     }
+}
+
+/// Whether an entry of a file's ACL is that of its writer. Anonymous writers have none: their id is that of everybody.
+pub(crate) fn is_writers(entry: &v1::ListedGrant, bucket: &v1::BucketRow, version: &v1::VersionRow) -> bool {
+    entry.grantee == owner_of_file(bucket, version) && !stands_for_many(&entry.grantee)
 }
 
 /// The list that somebody has sent as a whole. None if it says what holds without a list too: the owner of the bucket may do

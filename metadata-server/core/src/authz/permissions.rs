@@ -14,7 +14,7 @@ use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied, fo
 use crate::kv::KvRead;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
-use crate::rules::features::{self, RELEASE_0_10};
+use crate::rules::features::{self, RELEASE_0_10, RELEASE_0_12};
 
 /// What a request needs of the caller's actions.
 #[derive(Clone, Copy)]
@@ -76,7 +76,7 @@ pub(super) fn act(
     let mut is_known = allowed.or(in_folder) != Actions::NONE || is_published;
     if let (Some(rules), Some(called)) = (Rules::of(kv, bucket)?, called) {
         let most = viewer.most(bucket);
-        is_allowed |= needed.is_in(most) && rules.allow(viewer, target, called);
+        is_allowed = is_allowed || (needed.is_in(most) && rules_allow(kv, &rules, viewer, target, called)?);
         is_known |= most != Actions::NONE && rules.mention(viewer);
         if is_allowed && rules.deny(viewer, target, called) {
             return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, called))));
@@ -90,6 +90,31 @@ pub(super) fn act(
         (false, true) => Decision::Deny(refused()?),
         (false, false) => folders::outside(kv, viewer, bucket)?,
     })
+}
+
+/// Whether an ACL or the policy allows this. A writer's own entry in the ACL of a file holds only while the writer may put that
+/// key: S3 clients ask for the entry by default, and it must not outlast the share by which the file was written.
+fn rules_allow(
+    kv: &dyn KvRead,
+    rules: &Rules,
+    viewer: &Viewer,
+    target: &Target<'_>,
+    called: S3Action,
+) -> Result<bool, RowError> {
+    if rules.allow(viewer, target, called) {
+        return Ok(true);
+    }
+    if !rules.allow_writer(viewer, target, called) {
+        return Ok(false);
+    }
+    if features::level(kv)? < RELEASE_0_12 {
+        return Ok(true);
+    }
+    // The user counts, and not the link or ticket of this request. Nor does the request have the headers of a put.
+    let Some(writer) = Viewer::of_principal(kv, viewer.id())? else { return Ok(false) };
+    let writer = writer.with_facts(viewer.facts().clone());
+    let key = Target { goes_on: true, ..Target::file(target.bucket, target.key) };
+    Ok(act(kv, &writer, &key, RequiredRight::Action(Action::Write), Some(S3Action::PutObject))?.is_allowed())
 }
 
 /// Only the caller's actions in the whole bucket allow this. What a policy allows or forbids depends on the key.
@@ -154,7 +179,7 @@ pub(super) fn setting(
         None => is_allowed |= matches!(called, S3Action::GetBucketAcl | S3Action::GetObjectAcl) && is_known,
         Some(rules) => {
             let needed = if called.reads() { Action::Read } else { Action::Write };
-            is_allowed |= most.has(needed) && rules.allow(viewer, target, called);
+            is_allowed = is_allowed || (most.has(needed) && rules_allow(kv, &rules, viewer, target, called)?);
             is_known |= most != Actions::NONE && rules.mention(viewer);
             let repairs = called.is_about_policy() && viewer.acts_as(&bucket.owner);
             if is_allowed && !repairs && rules.deny(viewer, target, called) {

@@ -6,7 +6,7 @@ use dfs_proto::v1::{ListedRight, ObjectOwnership};
 use dfs_types::{Actions, DfsError, PrincipalId, Step};
 
 use super::permissions::bucket_id;
-use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, policies};
+use super::{ALL_USERS, EVERYONE, S3Action, Target, Viewer, lists, policies};
 use crate::kv::KvRead;
 use crate::rows::bucket_access::BucketAccess;
 use crate::rows::{self, RowError};
@@ -14,6 +14,12 @@ use crate::rows::{self, RowError};
 /// The access lists, the policy and the limits of one bucket.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Rules(pub v1::BucketAccessRow);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Entries {
+    OfWriter,
+    OfOthers,
+}
 
 impl Rules {
     pub fn of(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<Option<Self>, RowError> {
@@ -23,15 +29,20 @@ impl Rules {
         Ok(Some(Self(rows::must_get::<BucketAccess>(kv, &bucket_id(bucket)?)?)))
     }
 
-    /// Whether something here allows this. A policy may still forbid it.
+    /// Whether something here allows this, other than a writer's own entry. A policy may still forbid it.
     pub(super) fn allow(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
         let to_everyone = Actions::known(self.0.everyone);
         let shared = called.action().is_some_and(|action| to_everyone.has(action)) && !self.is_restricted();
         shared
-            || self.lists_allow(viewer, target, called)
+            || self.lists_allow(viewer, target, called, Entries::OfOthers)
             || self.policy_allows(viewer, target, called)
             || (called == S3Action::ListBucketMultipartUploads
                 && self.allow(viewer, target, S3Action::ListBucket))
+    }
+
+    /// Whether the viewer has written the file, and its ACL allows this to the writer.
+    pub(super) fn allow_writer(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
+        self.lists_allow(viewer, target, called, Entries::OfWriter)
     }
 
     /// Whether the policy forbids this.
@@ -103,17 +114,21 @@ impl Rules {
             && !self.is_restricted()
     }
 
-    fn lists_allow(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action) -> bool {
+    /// Whether an ACL allows this by one of the `selected` entries.
+    fn lists_allow(&self, viewer: &Viewer, target: &Target<'_>, called: S3Action, selected: Entries) -> bool {
         let Some((right, of_file)) = listed(called).filter(|_| self.has_lists()) else { return false };
+        let file = target.version.filter(|_| of_file);
         let list = match of_file {
-            true => target.version.and_then(|version| version.access_list.as_ref()),
+            true => file.and_then(|version| version.access_list.as_ref()),
             false => self.0.list.as_ref(),
         };
         let ignores_public = self.block().ignore_lists;
         list.into_iter().flat_map(|list| &list.grants).any(|grant| {
+            let is_writers = file.is_some_and(|version| lists::is_writers(grant, target.bucket, version));
             [right, ListedRight::All].contains(&grant.right())
                 && viewer.is_meant_by(&grant.grantee)
                 && !(ignores_public && stands_for_many(&grant.grantee))
+                && is_writers == (selected == Entries::OfWriter)
         })
     }
 }

@@ -93,6 +93,7 @@ pub(super) fn rename(ctx: &mut Ctx<'_>, c: &v1::RenameFile, index: Option<u16>) 
     }
     let result = move_file(ctx, c, (bucket_id, &bucket), head, index)?;
     if c.from != c.to {
+        saves::renamed(ctx, bucket_id, c)?;
         bound_links::file_renamed(ctx, (bucket_id, &bucket), c, links)?;
     }
     Ok(result)
@@ -120,7 +121,8 @@ fn move_file(
         || is_kept
         || sees_further(ctx, bucket, c)?
         || published::has_many(ctx, file_of(&head)?)?;
-    let writes_over = versioning::has_versions(bucket) || target.is_some() || stays;
+    let is_taken = target.is_some() || saves::writes_anew(ctx, bucket_id, c)?;
+    let writes_over = versioning::has_versions(bucket) || is_taken || stays;
     if c.from != c.to && writes_over && ctx.feature_level()? >= RELEASE_0_3 {
         return write_over(ctx, c, bucket_id, bucket, &head, is_kept, index);
     }

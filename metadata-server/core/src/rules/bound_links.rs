@@ -6,6 +6,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_BUCKET_LINKS;
 use dfs_types::{BucketId, CredentialId, ErrorCode, PrincipalId};
 
+use super::features::{self, RELEASE_0_12};
 use super::{ended_shares, forms, links, saves, shares, versions};
 use crate::authz::{AccessRequest, S3Action, Target, link_makers};
 use crate::kv::KvRead;
@@ -101,13 +102,30 @@ pub(crate) fn file_renamed(
         if saves::begins(c) {
             saves::suspend(ctx, link, row);
         } else {
-            // A restore of the file that had the name would hand that to the link's visitors. Only its maker may risk that.
-            let replaced = rows::get::<Heads>(ctx.before, &(id, Tail(c.to.clone())))?;
-            let may_follow = replaced.is_none_or(|head| head.moved) || maker(&row)? == ctx.caller;
-            follow_or_end(ctx, (id, bucket), (link, row), &c.to, c.keep_links && may_follow)?;
+            let follows = may_follow(ctx.before, id, (&c.from, &c.to), &row, ctx.caller)?;
+            follow_or_end(ctx, (id, bucket), (link, row), &c.to, c.keep_links && follows)?;
         }
     }
     Ok(())
+}
+
+/// Whether the link of the file `from` may follow it to `to`. `kv` is the state before the rename.
+///
+/// A link gives whatever its name gets, so a restore or an Undo would hand it the file that had the name. So the name must have no
+/// history, unless this very file has left it last.
+pub(crate) fn may_follow(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    (from, to): (&str, &str),
+    link: &v1::LinkRow,
+    caller: PrincipalId,
+) -> Result<bool, RowError> {
+    let head = |key: &str| rows::get::<Heads>(kv, &(bucket, Tail(key.to_owned())));
+    let Some(target) = head(to)? else { return Ok(true) };
+    if features::level(kv)? < RELEASE_0_12 {
+        return Ok(target.moved || maker(link)? == caller);
+    }
+    Ok(target.moved && head(from)?.is_some_and(|source| source.serial() == target.serial()))
 }
 
 /// A link follows only to where the caller may read. Otherwise a writer could make it give what is later put under a name that

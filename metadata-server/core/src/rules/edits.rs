@@ -2,16 +2,17 @@
 //! the sealed root, which the leader has merged (`opened_versions.rs`).
 //!
 //! An edit gives no right. The ACL is dropped unless the caller could set it, or any writer could make content public. Tags that
-//! the caller may not set refuse the edit instead, because a policy can also hide a file by its tags.
+//! the caller may not set refuse the edit instead, because a policy can also hide a file by its tags. The entry of the former
+//! writer goes with that writer's content.
 
 use dfs_proto::v1;
 use dfs_proto::v1::ObjectOwnership;
 
-use super::features::RELEASE_0_11;
+use super::features::{RELEASE_0_11, RELEASE_0_12};
 use super::forms::{self, Check};
 use super::versions::file_of;
 use super::{access_lists, opened_versions, tags};
-use crate::authz::{Target, owner_of_file};
+use crate::authz::{Target, lists, owner_of_file};
 use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::RowError;
 use crate::rows::versions::{Newest, Versions};
@@ -38,13 +39,27 @@ pub(crate) fn inherit(
 ) -> Result<(), Fault> {
     let old = ctx.must_get::<Versions>(&(file_of(head)?, Newest(head.version)))?;
     row.sealed_tags = tags::given(ctx, file, &old.sealed_tags)?;
-    row.access_list = match &old.access_list {
-        Some(list) if may_set(ctx, file, list)? => {
-            Some(v1::AccessList { owner: owner_of_file(file.bucket, &old).clone(), ..list.clone() })
-        }
-        _ => None,
-    };
+    row.access_list = inherited_list(ctx, file, &old)?;
     Ok(())
+}
+
+/// The ACL that the caller's edit of `old` gets.
+pub(super) fn inherited_list(
+    ctx: &Ctx<'_>,
+    file: Target<'_>,
+    old: &v1::VersionRow,
+) -> Result<Option<v1::AccessList>, Fault> {
+    let Some(list) = &old.access_list else { return Ok(None) };
+    let mut list = v1::AccessList { owner: owner_of_file(file.bucket, old).clone(), ..list.clone() };
+    let is_of_another = list.owner.as_ref() != ctx.caller.as_bytes() && list.owner != file.bucket.owner;
+    if is_of_another && ctx.feature_level()? >= RELEASE_0_12 {
+        list.grants.retain(|entry| !lists::is_writers(entry, file.bucket, old));
+        list.owner = file.bucket.owner.clone();
+        if list.grants.is_empty() {
+            return Ok(None);
+        }
+    }
+    Ok(may_set(ctx, file, &list)?.then_some(list))
 }
 
 /// Whether the caller could write the file with this ACL.

@@ -9,6 +9,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode};
 
 use super::features::{self, RELEASE_0_11};
 use super::forms::{self, Check, invalid};
+use super::saves;
 use super::versions::file_of;
 use crate::kv::KvRead;
 use crate::ops::ctx::Fault;
@@ -61,11 +62,20 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
 }
 
 /// Each sealing has a new nonce, so no other version has this stamp. It covers the tags, because a policy can make the right to
-/// read depend on them.
+/// read depend on them. A name without a file has the stamp of the editor's backup from which an edit would inherit.
 fn stamp(kv: &dyn KvRead, bucket: BucketId, key: &str) -> Result<Bytes, RowError> {
     let head = rows::get::<Heads>(kv, &(bucket, Tail(key.to_owned())))?;
-    let Some(head) = head.filter(|head| !head.deleted) else { return Ok(Bytes::new()) };
-    let row = rows::must_get::<Versions>(kv, &(file_of(&head)?, Newest(head.version)))?;
-    let hash = blake3::Hasher::new().update(&row.sealed_root).update(&row.sealed_tags).finalize();
+    let mut hasher = blake3::Hasher::new();
+    let row = match head.as_ref().filter(|head| !head.deleted) {
+        Some(head) => rows::must_get::<Versions>(kv, &(file_of(head)?, Newest(head.version)))?,
+        None => {
+            let backup = saves::waiting_backup(kv, bucket, key, head.as_ref())?;
+            let Some((name, (_, row))) = backup else { return Ok(Bytes::new()) };
+            // The rename has not sealed it again.
+            hasher.update(name.as_bytes());
+            row
+        }
+    };
+    let hash = hasher.update(&row.sealed_root).update(&row.sealed_tags).finalize();
     Ok(Bytes::copy_from_slice(&hash.as_bytes()[..16]))
 }

@@ -2,19 +2,26 @@
 //!
 //! So a rename to the backup's name leaves the history under `NAME`, where the next version continues it. The bound links of the
 //! file give nothing meanwhile. They come back if the backup is deleted, unchanged and soon, by who has written `NAME` again. So
-//! `mv a a~; cp secret a` exposes nothing.
+//! `mv a a~; cp secret a` opens no link.
+//!
+//! From feature level 12 on, the next edit of `NAME` inherits type, metadata and tags from the backup. It does so at once and however
+//! late it comes, because a policy can hide a file by its tags. The ACL only opens a file, so it comes back with the links.
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketId, CredentialId};
+use dfs_types::{BucketId, CredentialId, DfsError};
 
-use super::bound_links;
+use super::features::RELEASE_0_12;
 use super::shares::KeyChange;
 use super::versions::{self, file_of};
-use crate::ops::ctx::Ctx;
+use super::{bound_links, edits, tags};
+use crate::authz::Target;
+use crate::kv::KvRead;
+use crate::ops::ctx::{Ctx, Fault};
+use crate::rows::heads::Heads;
 use crate::rows::links::Links;
 use crate::rows::versions::{Newest, Versions};
-use crate::rows::{self, RowError};
+use crate::rows::{self, Pair, RowError, Tail};
 
 /// The second is that of JetBrains' editors.
 const BACKUP_SUFFIXES: [&str; 2] = ["~", "___jb_old___"];
@@ -28,7 +35,96 @@ fn original(key: &str) -> Option<&str> {
 /// Whether this rename may be the first step of a save. Editors work through a mount, which says `keep_shares`. Other clients mean
 /// a rename, and are told that its links have ended.
 pub(crate) fn begins(c: &v1::RenameFile) -> bool {
-    c.keep_shares && !c.keep_links && original(&c.to) == Some(c.from.as_str())
+    c.keep_shares && !c.keep_links && is_backup_name(&c.from, &c.to)
+}
+
+/// Whether an editor would call the backup of `key` so.
+pub fn is_backup_name(key: &str, backup: &str) -> bool {
+    original(backup) == Some(key)
+}
+
+/// Notes whether the file that this command has renamed is a backup.
+pub(crate) fn renamed(ctx: &mut Ctx<'_>, bucket: BucketId, c: &v1::RenameFile) -> Result<(), RowError> {
+    if original(&c.to).is_some()
+        && ctx.feature_level()? >= RELEASE_0_12
+        && let Some((version, row)) = live(ctx.kv(), bucket, &c.to)?
+    {
+        ctx.put::<Versions>(&version, &v1::VersionRow { is_backup: begins(c), saved_serial: 0, ..row });
+    }
+    Ok(())
+}
+
+fn live(kv: &dyn KvRead, bucket: BucketId, key: &str) -> Result<Option<Pair<Versions>>, RowError> {
+    let head = rows::get::<Heads>(kv, &(bucket, Tail(key.to_owned())))?;
+    let Some(head) = head.filter(|head| !head.deleted) else { return Ok(None) };
+    let version = (file_of(&head)?, Newest(head.version));
+    let row = rows::must_get::<Versions>(kv, &version)?;
+    Ok(Some((version, row)))
+}
+
+/// Whether the rename that left this marker under the name has made a backup, which is unchanged.
+pub(super) fn has_backup(
+    ctx: &Ctx<'_>,
+    bucket: BucketId,
+    key: &str,
+    marker: &v1::HeadRow,
+) -> Result<bool, RowError> {
+    for suffix in BACKUP_SUFFIXES {
+        let backup = versions::head(ctx, bucket, &format!("{key}{suffix}"))?;
+        if backup.is_some_and(|backup| !backup.deleted && backup.version == marker.version) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// The backup from which the next edit of `key` inherits, with its key. `head` is that of `key`.
+pub(super) fn waiting_backup(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    key: &str,
+    head: Option<&v1::HeadRow>,
+) -> Result<Option<(String, Pair<Versions>)>, RowError> {
+    if head.is_some_and(|head| !head.deleted) {
+        return Ok(None);
+    }
+    for suffix in BACKUP_SUFFIXES {
+        let name = format!("{key}{suffix}");
+        // The rename has numbered both the marker and the backup. A bucket without a trash keeps no marker.
+        let is_waiting = |((_, Newest(version)), row): &Pair<Versions>| {
+            row.is_backup && row.saved_serial == 0 && head.is_none_or(|head| head.version == *version)
+        };
+        if let Some(backup) = live(kv, bucket, &name)?.filter(is_waiting) {
+            return Ok(Some((name, backup)));
+        }
+    }
+    Ok(None)
+}
+
+/// The key of the backup from which an edit of `key` would inherit now.
+pub fn backup_key(kv: &dyn KvRead, bucket: BucketId, key: &str) -> Result<Option<String>, DfsError> {
+    let head = rows::get::<Heads>(kv, &(bucket, Tail(key.to_owned())))?;
+    Ok(waiting_backup(kv, bucket, key, head.as_ref())?.map(|(name, _)| name))
+}
+
+/// Whether this rename is the second step of a save, which brings a temporary file to a name that has no head.
+pub(crate) fn writes_anew(ctx: &Ctx<'_>, bucket: BucketId, c: &v1::RenameFile) -> Result<bool, RowError> {
+    let inherits = c.edit.as_ref().is_some_and(|edit| edit.inherits);
+    Ok(inherits && waiting_backup(ctx.kv(), bucket, &c.to, None)?.is_some())
+}
+
+/// `row` is an edit that the name is about to get, which has no file. The leader has passed type and metadata on.
+pub(super) fn inherit(
+    ctx: &mut Ctx<'_>,
+    (bucket, file): (BucketId, Target<'_>),
+    marker: Option<&v1::HeadRow>,
+    row: &mut v1::VersionRow,
+) -> Result<(), Fault> {
+    if let Some((_, (version, backup))) = waiting_backup(ctx.kv(), bucket, file.key, marker)? {
+        row.sealed_tags = tags::given(ctx, file, &backup.sealed_tags)?;
+        ctx.put::<Versions>(&version, &v1::VersionRow { saved_serial: row.serial, ..backup });
+    }
+    Ok(())
 }
 
 /// The command has made the backup of the link's file.
@@ -40,13 +136,17 @@ pub(super) fn suspend(ctx: &mut Ctx<'_>, id: CredentialId, row: v1::LinkRow) {
 pub(super) fn may_finish(kind: &Kind) -> bool {
     match kind {
         Kind::DeleteFile(_) => true,
-        Kind::RenameFile(c) => original(&c.from) == Some(c.to.as_str()),
+        Kind::RenameFile(c) => is_backup_name(&c.to, &c.from),
         _ => false,
     }
 }
 
-/// Gives the links back to the files whose backups the command has taken away.
-pub(super) fn finish(ctx: &mut Ctx<'_>, bucket: BucketId, changes: &[KeyChange]) -> Result<(), RowError> {
+/// Gives the links and the ACL back to the files whose backups the command has taken away.
+pub(super) fn finish(
+    ctx: &mut Ctx<'_>,
+    (bucket, settings): (BucketId, &v1::BucketRow),
+    changes: &[KeyChange],
+) -> Result<(), Fault> {
     for change in changes {
         let Some((backup, key)) = change.lost.as_ref().zip(original(&change.key)) else { continue };
         let made = rows::must_get::<Versions>(ctx.before, &(file_of(backup)?, Newest(backup.version)))?;
@@ -57,6 +157,14 @@ pub(super) fn finish(ctx: &mut Ctx<'_>, bucket: BucketId, changes: &[KeyChange])
         };
         if !is_soon || !versions::head(ctx, bucket, key)?.is_some_and(is_saved) {
             continue;
+        }
+        if made.saved_serial != 0
+            && let Some((version, row)) = live(ctx.kv(), bucket, key)?
+            && row.serial == made.saved_serial
+            && row.access_list.is_none()
+            && let access_list @ Some(_) = edits::inherited_list(ctx, Target::file(settings, key), &made)?
+        {
+            ctx.put::<Versions>(&version, &v1::VersionRow { access_list, ..row });
         }
         for (id, row) in bound_links::at(ctx.kv(), bucket, key)? {
             if row.save_version == backup.version {

@@ -43,14 +43,17 @@ pub(crate) fn settle(ctx: &mut Ctx<'_>, kind: &Kind) -> Result<(), Fault> {
     }
     for names in written::<Heads>(ctx)?.chunk_by(|one, next| one.0 == next.0) {
         let id = names[0].0;
-        let Some(bucket) = ctx.get::<Buckets>(&id)?.filter(|bucket| bucket.has_bound_shares) else {
-            continue;
-        };
+        let may_finish_save = saves::may_finish(kind);
+        let is_concerned =
+            |bucket: &v1::BucketRow| bucket.has_bound_shares || (may_finish_save && bucket.has_access_row);
+        let Some(bucket) = ctx.get::<Buckets>(&id)?.filter(is_concerned) else { continue };
         let changes = key_changes(ctx, before, names)?;
-        if saves::may_finish(kind) {
-            saves::finish(ctx, id, &changes)?;
+        if may_finish_save {
+            saves::finish(ctx, (id, &bucket), &changes)?;
         }
-        shared_folders::count(ctx, (id, &bucket), &changes, keeps_shares(kind))?;
+        if bucket.has_bound_shares {
+            shared_folders::count(ctx, (id, &bucket), &changes, keeps_shares(kind))?;
+        }
     }
     if matches!(kind, Kind::Tick(_)) {
         shared_folders::search_emptied(ctx)?;

@@ -13,7 +13,7 @@ use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::serials::{self, Arrival};
 use super::usage::{self, Content, Part};
-use super::{edits, imports, locks, lower, published, shared_bytes, versioning};
+use super::{edits, imports, locks, lower, published, saves, shared_bytes, versioning};
 use crate::authz::{self, AccessRequest};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
@@ -272,14 +272,20 @@ fn install_version(
         writer_id: edit.map(|edit| edit.writer_id.clone()).unwrap_or_default(),
         shared_bytes: 0,
         shares_with_previous: false,
+        is_backup: false,
+        saved_serial: 0,
         ..row.clone()
     };
     serials::assign(ctx, file_id, Arrival { replaced: old.as_ref(), renamed, edit }, &mut row)?;
-    if let Some((edited, edit)) =
-        old.as_ref().filter(|old| !old.deleted).zip(edit.filter(|edit| edit.inherits))
-    {
-        edits::inherit(ctx, authz::Target::file(target.bucket, target.key), edited, &mut row)?;
-        shared_bytes::share(ctx, target.bucket_id, edited, &mut row, edit.shared_bytes)?;
+    if let Some(edit) = edit.filter(|edit| edit.inherits) {
+        let name = authz::Target::file(target.bucket, target.key);
+        match old.as_ref() {
+            Some(edited) if !edited.deleted => {
+                edits::inherit(ctx, name, edited, &mut row)?;
+                shared_bytes::share(ctx, target.bucket_id, edited, &mut row, edit.shared_bytes)?;
+            }
+            marker => saves::inherit(ctx, (target.bucket_id, name), marker, &mut row)?,
+        }
     }
     locks::begin(ctx, target.bucket, &mut row)?;
     file.versions += 1;

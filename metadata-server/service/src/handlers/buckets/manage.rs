@@ -67,6 +67,7 @@ fn message(
         publish: row.publish,
         publishing_refused: String::new(),
         estimate: None,
+        ended_shares: None,
         chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
         coding_obstacles: Vec::new(),
     })
@@ -256,8 +257,8 @@ impl Session {
             publish: request.publish,
             compression: request.compression.filter(|codec| can_compress || *codec != 0),
         });
-        let result = self.propose(&request.mutation, kind).await?;
-        Ok(v1::Bucket { estimate, ..self.bucket_after(&name, result.position)? })
+        let v1::CommandResult { position, ended_shares, .. } = self.propose(&request.mutation, kind).await?;
+        Ok(v1::Bucket { estimate, ended_shares, ..self.bucket_after(&name, position)? })
     }
 
     pub async fn share_bucket(&self, request: v1::ShareBucketRequest) -> Result<v1::Bucket, DfsError> {
@@ -272,8 +273,8 @@ impl Session {
             subject_id: subject.to_vec().into(),
             actions: request.actions,
         });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.bucket_after(&name, result.position)
+        let v1::CommandResult { position, ended_shares, .. } = self.propose(&request.mutation, kind).await?;
+        Ok(v1::Bucket { ended_shares, ..self.bucket_after(&name, position)? })
     }
 
     /// Refuses versioning below feature level 5: there members ignore what a command says about it.

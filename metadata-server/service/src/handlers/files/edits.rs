@@ -7,7 +7,7 @@ use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
 use dfs_proto::{serials, v1};
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, media_types};
-use metadata_core::apply::{RELEASE_0_11, require_level};
+use metadata_core::apply::{RELEASE_0_11, is_backup_name, require_level};
 use metadata_core::authz::{Authorized, S3Action};
 use metadata_core::query::{self, FileView};
 
@@ -24,7 +24,7 @@ pub(crate) struct Inheritance {
     pub facts: Box<v1::EditFacts>,
     /// None if the name has no version, or the caller may not read it.
     pub replaced: Option<Authorized<v1::VersionRow>>,
-    /// Of that version, or empty.
+    /// Of that version, or of an editor's backup of it, or empty.
     root: Root,
     keeps_attributes: bool,
     type_by_name: &'static str,
@@ -81,7 +81,9 @@ impl Session {
         if cluster_row(view)?.feature_level < RELEASE_0_11 {
             return Ok(None);
         }
-        let row = self.readable(view, path)?.and_then(|found| found.content());
+        let backup = query::system::backup_key(view, bucket, path.key.as_str())?;
+        let backup = backup.map(|key| format!("/{}/{key}", path.bucket).parse::<DfsPath>()).transpose()?;
+        let row = self.readable(view, backup.as_ref().unwrap_or(path))?.and_then(|found| found.content());
         let root = match &row {
             Some(row) => {
                 let (key, bound) = self.version_key(view, row)?;
@@ -99,7 +101,7 @@ impl Session {
         };
         Ok(Some(Inheritance {
             facts: Box::new(facts),
-            replaced: row,
+            replaced: row.filter(|_| backup.is_none()),
             root,
             keeps_attributes: edit.keeps_attributes,
             type_by_name: media_types::by_name(path.key.as_str()).unwrap_or_default(),
@@ -147,9 +149,14 @@ impl Session {
             source = self.readable(&view, from)?;
         }
         let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
-        let Some((source, inheritance)) = source.zip(self.inheritance(&view, edit, bucket_id, to)?) else {
+        let Some((source, mut inheritance)) = source.zip(self.inheritance(&view, edit, bucket_id, to)?)
+        else {
             return Ok(None);
         };
+        if is_backup_name(from.key.as_str(), to.key.as_str()) {
+            // The saved file inherits from this backup, which therefore takes nothing from an older one.
+            (inheritance.facts.inherits, inheritance.root) = (false, Root::default());
+        }
         let root = self.reseal(&view, &source, |root| {
             inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
             attributes::set_all(root, &request.attributes)
