@@ -81,6 +81,7 @@ const methods = {
     return { ended, error, files: String(below(to).length), position: String(++position) };
   },
   ListLinks: () => ({ links: [] }),
+  ListFolderGrants: () => ({ grants: [] }),
   ListFolderLinks: () => ({ links: [], nextCursor: "" }),
   EndFolderLinks({ path }) {
     unshared.push(path);

@@ -19,6 +19,7 @@ mod refusal;
 mod renames_since;
 pub(crate) mod restore;
 pub(crate) mod rm;
+mod shared_subfolders;
 pub(crate) mod stat;
 pub(crate) mod sync;
 pub(crate) mod tag;

@@ -18,7 +18,7 @@ use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::not_found::{explained, is_directory, nothing_under};
 use super::refusal::{naming, prefixed};
-use super::vacant_shares;
+use super::{shared_subfolders, vacant_shares};
 use crate::folder_grant::grants_json;
 use crate::link::links_json;
 use crate::progress::Bar;
@@ -29,7 +29,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file, except for shared subdirectories whose new names are free.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -143,7 +143,7 @@ async fn move_file(
 
 async fn move_tree(
     client: &Client,
-    listed: Vec<(String, v1::FileInfo)>,
+    mut listed: Vec<(String, v1::FileInfo)>,
     from: &Address,
     to: Address,
     args: &MvArgs,
@@ -183,21 +183,22 @@ async fn move_tree(
     };
     let mut by_cluster = LinkReport::default();
     let file_links = FileLinks::find(client, from.folder(), from.bucket != base.bucket).await;
-    let renamed = rename_folder(client, (from, &base), listed.len(), args, context).await;
+    let renamed = rename_folders(client, (from, &base), &mut listed, &mut by_cluster, args, context).await;
     if renamed.is_err() {
-        file_links.ended(client).await.ended_lines().iter().for_each(|line| context.output.note(line));
+        by_cluster.add(file_links.ended(client).await);
+        by_cluster.ended_lines().iter().for_each(|line| context.output.note(line));
     }
-    if let Some((report, ended)) = renamed? {
-        by_cluster.record(ended);
+    let renamed = renamed?;
+    if listed.is_empty() {
         by_cluster.add(end_links().await);
         by_cluster.add(file_links.ended(client).await);
-        return finish(report, by_cluster, args, context);
+        return finish(renamed, by_cluster, args, context);
     }
     let progress = Progress::new();
     let bar = Bar::follow(context.output, &progress, Some(listed.len() as u64));
     let condition = Condition { if_version: None, if_to_version: args.no_clobber.then_some(0) };
     let (unknown, by_cluster) = (Mutex::new(Vec::<String>::new()), Mutex::new(by_cluster));
-    let report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
+    let mut report = run_calls(listed, async |(key, _): (String, v1::FileInfo)| {
         let (from, to) = (from.join(&key), base.join(&key));
         let moved = move_file(client, &from, &to, condition, args.options()).await;
         if moved.as_ref().is_err_and(|error| error.code == ErrorCode::UnknownOutcome) {
@@ -213,6 +214,7 @@ async fn move_tree(
     })
     .await;
     drop(bar);
+    add_renamed(&mut report, renamed);
     let unknown = unknown.into_inner().unwrap_or_else(PoisonError::into_inner);
     if !links.initialized() && !unknown.is_empty() {
         if any_is_gone(client, &unknown).await {
@@ -250,14 +252,56 @@ fn is_gone(stat: dfs_client::Result<v1::FileInfo>) -> Option<bool> {
     }
 }
 
-/// None: nothing has moved, and the files are tried one by one.
+/// Has the cluster rename the folder, or else its shared subfolders. The files that are left in `listed` have to move one by one.
+async fn rename_folders(
+    client: &Client,
+    (from, to): (&Address, &Address),
+    listed: &mut Vec<(String, v1::FileInfo)>,
+    links: &mut LinkReport,
+    args: &MvArgs,
+    context: &Context,
+) -> Result<Report, CliError> {
+    let finishing = format!(
+        "dfsctl mv -r -T -n{} {} {}",
+        if args.keep_links { " --keep-links" } else { "" },
+        interrupted::quoted(&from.to_string()),
+        interrupted::quoted(&to.to_string())
+    );
+    let whole = rename_folder(client, (from, to), listed.len(), &finishing, links, args, context).await?;
+    if let Some(report) = whole {
+        listed.clear();
+        return Ok(report);
+    }
+    let mut report = Report::default();
+    for name in shared_subfolders::find(client, listed, (from, to)).await? {
+        let files = listed.iter().filter(|(key, _)| key.starts_with(&name)).count();
+        let part = (&from.join(&name), &to.join(&name));
+        if let Some(renamed) = rename_folder(client, part, files, &finishing, links, args, context).await? {
+            listed.retain(|(key, _)| !key.starts_with(&name));
+            add_renamed(&mut report, renamed);
+        }
+    }
+    Ok(report)
+}
+
+fn add_renamed(report: &mut Report, renamed: Report) {
+    report.files.extend(renamed.files);
+    report.seconds += renamed.seconds;
+    if let Some(more) = renamed.more_files {
+        *report.more_files.get_or_insert(0) += more;
+    }
+}
+
+/// None: nothing has moved. `finishing` is the command that moves the rest if the cluster stops halfway.
 async fn rename_folder(
     client: &Client,
     (from, to): (&Address, &Address),
     files: usize,
+    finishing: &str,
+    links: &mut LinkReport,
     args: &MvArgs,
     context: &Context,
-) -> Result<Option<(Report, v1::EndedShares)>, CliError> {
+) -> Result<Option<Report>, CliError> {
     // The marker of an empty directory would be replaced.
     if from.bucket != to.bucket || (args.no_clobber && is_directory(client, to).await?) {
         return Ok(None);
@@ -275,15 +319,11 @@ async fn rename_folder(
             ..Default::default()
         },
         Ok(MovedFolder::Stopped(moved, error)) => {
-            let mut links = LinkReport::default();
             links.record(moved.ended_shares.unwrap_or_default());
-            links.ended_lines().iter().for_each(|line| context.output.note(line));
             let error = error.context(format_args!("stopped after {} or more of {files} files", moved.files));
             return Err(CliError::from(error).with_hint(format::printable(&format!(
-                "each file has its old or its new name, with the grants that it had. Share links go with the first file below them. Once that is mended, `dfsctl mv -r -T -n {} {}` \
-                 moves the rest. That ends the grants of the old name, and names them: share the subfolders that it moves again",
-                interrupted::quoted(&from.to_string()),
-                interrupted::quoted(&to.to_string())
+                "each file has its old or its new name, with the grants that it had. Share links go with the first file below them. Once the cause is \
+                 mended, `{finishing}` moves the rest, with its grants"
             ))));
         }
         Ok(MovedFolder::Unsupported(why)) => {
@@ -312,7 +352,8 @@ async fn rename_folder(
         seconds: start.elapsed().as_secs_f64(),
         ..Report::default()
     };
-    Ok(Some((report, moved.ended_shares.unwrap_or_default())))
+    links.record(moved.ended_shares.unwrap_or_default());
+    Ok(Some(report))
 }
 
 fn finish(report: Report, links: LinkReport, args: &MvArgs, context: &Context) -> Result<(), CliError> {
@@ -327,8 +368,8 @@ fn name_ended(links: LinkReport, args: &MvArgs, context: &Context) -> Result<(),
     links.outcome(context.output)?;
     if is_lost {
         return Err(CliError::failed("the files have moved, but not all share links could follow").with_hint(
-            "a link ends if you or its maker may not read the new place, if its directory is merged or left empty, if it is another \
-             user's and the new name was taken, or if it was made before the upgrade to 1.0: make new ones where they are wanted",
+            "a link ends if you or its maker may not read the new place, if its directory is merged or left empty, if another \
+             file has or had the new name, or if it was made before the upgrade to 1.0: make new ones where they are wanted",
         ));
     }
     Ok(())

@@ -1,8 +1,9 @@
 // Turns the next items of a plan into a batch of steps. It reads, and changes no file.
 import { bucketOf, nameOf, parentOf } from "../../lib/route.js";
+import { sharedFolders } from "./links.js";
 import { exists, firstPage, hasFiles, list, liveFile } from "./lookup.js";
 import { freePath } from "./names.js";
-import { isLater, isMarker, transfer } from "./plan.js";
+import { foldersOf, isLater, isMarker, transfer } from "./plan.js";
 
 /** @import { Chain, Item, Problem, Tree } from "./plan.js" */
 
@@ -39,15 +40,11 @@ const mayBeAtomic = ({ tree, from, to = from }) =>
 export async function treeBatch(item, { at, cursor }) {
   const { from, to = from } = item;
   const leaves = item.tree === "copy" ? undefined : from;
-  if (cursor === undefined && mayBeAtomic(item) && !(item.onTaken && (await hasFiles(to)))) {
-    const file = (await firstPage(from)).entries[0]?.file;
-    const witness = file && { key: file.path.slice(from.length), version: file.version, size: file.size };
-    return {
-      chains: [[{ action: "folder", from, to, witness, endsLinks: item.endsLinks }]],
-      problems: [],
-      next: { at: at + 1 },
-      leaves,
-    };
+  if (cursor === undefined && mayBeAtomic(item)) {
+    const isMerge = item.onTaken && (await hasFiles(to));
+    if (!isMerge) return { chains: [[await folderStep(item, "")]], problems: [], next: { at: at + 1 }, leaves };
+    const chains = await sharedSubfolders(item);
+    if (chains.length) return { chains, problems: [], next: { at, cursor: "" } };
   }
   const { entries, nextCursor } = await list(from, { cursor, limit: BATCH_FILES });
   const files = entries.flatMap(({ file }) => file ?? []);
@@ -59,6 +56,34 @@ export async function treeBatch(item, { at, cursor }) {
     next: nextCursor ? { at, cursor: nextCursor } : { at: at + 1 },
     leaves,
   };
+}
+
+/** @param {Tree} item @param {string} name Of a subfolder, or empty. @returns {Promise<import("./plan.js").Step>} */
+async function folderStep({ from: top, to = top, endsLinks }, name) {
+  const from = top + name;
+  const file = (await firstPage(from)).entries[0]?.file;
+  const witness = file && { key: file.path.slice(from.length), version: file.version, size: file.size };
+  return { action: "folder", from, to: to + name, witness, endsLinks };
+}
+
+/**
+ * Links and grants follow only the rename of a folder. So a merge renames the outermost subfolders whose new names are free, if they
+ * are shared or hold a shared folder. That keeps the shares which a stopped move has not reached.
+ * @param {Tree} item @returns {Promise<Chain[]>}
+ */
+async function sharedSubfolders(item) {
+  const { from, to = from } = item;
+  const names = new Set((await sharedFolders(from)).flatMap((path) => foldersOf(path.slice(from.length))));
+  /** @type {Chain[]} */
+  const chains = [];
+  for (const name of [...names].sort()) {
+    const outer = chains.at(-1)?.[0].from;
+    if ((outer && (from + name).startsWith(outer)) || (to + name).startsWith(from) || (await hasFiles(to + name)))
+      continue;
+    const step = await folderStep(item, name);
+    if (step.witness) chains.push([step]);
+  }
+  return chains;
 }
 
 /** @param {Tree} item @param {dfs.FileInfo} file @param {Set<string>} reserved @returns {Promise<Chain | Problem>} */

@@ -9,7 +9,7 @@ import { covers, forgetLinks, recentLinks } from "../../sharing/exposure.js";
 /** @typedef {{links: {path: string, user: string}[], grants: {path: string, name: string}[], more?: number}} Ended */
 
 const NOTES = {
-  move: "Links and people's access follow a folder. They end for good if it is merged or leaves its bucket, and so do links from before version 1.0.",
+  move: "Links and people's access follow a folder. They end for good if it is merged with a folder of its name or leaves its bucket, and so do links from before version 1.0.",
   delete:
     "If a folder is shared, its links and its subfolders' links stop working for good, and people may lose access.",
 };
@@ -55,15 +55,26 @@ export function brokenTexts(atRisk, chains) {
   return broken.map(({ user, path }) => `The link of ${user} to ${path} could not follow, and no longer works.`);
 }
 
-/** To this folder or to one below it, as far as the user may know. @param {string} path */
-export async function hasLinks(path) {
+/** This folder and those below it, if they have links, as far as the user may know. @param {string} path */
+async function linkedFolders(path) {
+  const paths = [];
   let cursor = "";
   do {
     const page = await call("ListFolderLinks", { path, cursor }).catch(ignoring("permission_denied", "unimplemented"));
-    if (page?.links.some(({ ended }) => !ended)) return true;
+    paths.push(...(page?.links ?? []).filter(({ ended }) => !ended).map((link) => link.path));
     cursor = page?.nextCursor ?? "";
   } while (cursor);
-  return false;
+  return paths;
+}
+
+/** @param {string} path */
+export const hasLinks = async (path) => (await linkedFolders(path)).length > 0;
+
+/** The same for links and grants. @param {string} path */
+export async function sharedFolders(path) {
+  const found = await call("ListFolderGrants", { path }).catch(ignoring("permission_denied", "unimplemented"));
+  const paths = [...(await linkedFolders(path)), ...(found?.grants ?? []).map((grant) => grant.path)];
+  return paths.filter((shared) => shared.startsWith(path));
 }
 
 /** The warnings are about what still works, or may. @param {string} folder */

@@ -109,7 +109,7 @@ function inverse([{ action, from, version, size, to = from, over, made, wasLinke
 export const isReversible = ([first]) => !first.isFinal;
 
 /** @param {string} path */
-const foldersOf = (path) => [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
+export const foldersOf = (path) => [...path.matchAll(/\//g)].map(({ index }) => path.slice(0, index + 1));
 
 /** @param {Plan} plan @param {Chain[]} history @param {string[]} warnings @returns {Plan} */
 export function undoPlan(plan, history, warnings) {
