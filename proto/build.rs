@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "link",
         "import",
         "published",
+        "readers",
         "restore",
         "restarts",
         "rollback",

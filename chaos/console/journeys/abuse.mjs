@@ -101,6 +101,7 @@ const METHODS = {
   ListSharedFolders: null,
   ListVersions: { file: { path } },
   NewLink: terms,
+  NewReaders: { arrivals: [{ from: path, to: "/vault/moved" }] },
   MoveFolder: { from: "/vault/folder/", to: "/vault/moved/" },
   ProveFile: { path },
   PublishPath: { path },

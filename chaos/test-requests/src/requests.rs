@@ -233,6 +233,9 @@ cases! {
     };
     list_folder_grants: ListFolderGrantsRequest, List, |t| { path: format!("/{}/", t.bucket) };
     list_shared_folders: ListSharedFoldersRequest, Anything, |t| {};
+    new_readers: NewReadersRequest, See, |t| {
+        arrivals: vec![v1::Arrival { from: format!("/{}/x", t.bucket), to: format!("/{}/y", t.bucket), ..Default::default() }]
+    };
     list_grantees: ListGranteesRequest, Manage, |t| { bucket: t.bucket.clone() };
     // A user who has any right in the bucket sees whose it is.
     get_bucket_access: GetBucketAccessRequest, See, |t| {

@@ -465,6 +465,8 @@ const _: () = assert!(MAX_CHANGES_OF_STRANGERS >= MAX_DELETED_KEYS as u64);
 pub const MAX_LINKS: usize = 1000;
 /// Bound links of all users in one bucket. One command moves or ends them.
 pub const MAX_BUCKET_LINKS: usize = 10_000;
+/// Files and folders about which one `NewReaders` asks.
+pub const MAX_ARRIVALS: usize = 128;
 /// Links whose uses one tick counts.
 pub const MAX_LINK_NOTES: usize = 256;
 /// Requests of people with links that one gateway serves at once. They take no places of its users.

@@ -24,6 +24,7 @@ mod horizon;
 pub(crate) mod link_makers;
 pub(crate) mod lists;
 pub(crate) mod lookup;
+pub(crate) mod past_access;
 mod permissions;
 pub mod policies;
 mod proof;
@@ -49,6 +50,7 @@ pub use rules::{Rules, stands_for_many};
 pub use s3_action::S3Action;
 pub use scope::{BucketChange, LISTED_METADATA, ScopeRequest, TicketScope};
 pub use session_policy::{SessionRequest, session_refusal};
+pub(crate) use tags::SealedFor;
 pub use tags::{OpenTags, name_of_tags};
 pub use viewer::{Viewer, has_expired};
 

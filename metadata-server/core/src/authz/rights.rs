@@ -157,6 +157,7 @@ operations! {
     ListFolderGrants: Read,
     ListSharedFolders: Read,
     ListGrantees: Write,
+    NewReaders: Read,
     GetBucketAccess: Read,
     SetBucketAccess: Write,
     GetFileAccess: Read,

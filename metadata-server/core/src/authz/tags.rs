@@ -20,6 +20,18 @@ pub trait OpenTags: Send + Sync {
     fn open_tags(&self, bucket: &v1::BucketRow, version: &v1::VersionRow) -> Option<Tags>;
 }
 
+/// Opens the tags of this bucket's versions, also where a version is thought to be in another bucket.
+pub(crate) struct SealedFor {
+    pub bucket: v1::BucketRow,
+    pub keys: Arc<dyn OpenTags>,
+}
+
+impl OpenTags for SealedFor {
+    fn open_tags(&self, _: &v1::BucketRow, version: &v1::VersionRow) -> Option<Tags> {
+        self.keys.open_tags(&self.bucket, version)
+    }
+}
+
 /// Who opens tags where a viewer is asked about.
 #[derive(Clone, Default)]
 pub(super) enum TagReader {

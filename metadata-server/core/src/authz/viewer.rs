@@ -140,6 +140,26 @@ impl Viewer {
         Ok(principal.map(|principal| Self::new(principal, id, CredentialId::default())))
     }
 
+    /// Another user, any member of a group, or the public, calling from the address of this caller. None: no such caller is let in.
+    pub(crate) fn stand_in(&self, kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, DfsError> {
+        let member = || {
+            let row = v1::PrincipalRow { role: v1::Role::User.into(), ..Default::default() };
+            Self::new(row, id, CredentialId::default())
+        };
+        let other = match id {
+            EVERYONE => match Self::stranger(kv) {
+                Err(error) if error.code == ErrorCode::PermissionDenied => None,
+                stranger => stranger?,
+            },
+            ALL_USERS => Some(member()),
+            _ => {
+                Self::of_principal(kv, id)?.map(|other| if other.principal.group { member() } else { other })
+            }
+        };
+        let facts = v1::RequestFacts { address: self.facts.address.clone(), ..Default::default() };
+        Ok(other.map(|other| other.with_facts(facts)))
+    }
+
     /// A stranger who reads what was published, if the credential says so.
     fn with_publication(self, kv: &dyn KvRead, credential: CredentialId) -> Result<Self, DfsError> {
         if credential == self.credential {

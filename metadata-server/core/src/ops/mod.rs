@@ -176,6 +176,8 @@ mod link_tests;
 #[cfg(test)]
 mod lock_tests;
 #[cfg(test)]
+mod new_reader_tests;
+#[cfg(test)]
 mod policy_tests;
 #[cfg(test)]
 mod published_data_tests;

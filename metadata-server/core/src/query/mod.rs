@@ -7,6 +7,7 @@
 mod audit;
 mod backup;
 mod bucket_settings;
+mod bucket_shares;
 mod bucket_versions;
 mod buckets;
 mod certificates;
@@ -34,6 +35,7 @@ mod listings;
 mod master_key;
 mod name_index;
 mod name_pattern;
+mod new_readers;
 mod nodes;
 mod principals;
 mod public_files;
@@ -78,6 +80,7 @@ pub use audit::{
 pub(crate) use backup::backup_leases;
 pub use backup::{ChunkPage, backup_records, chunk_page, records_backups, trash_held_from};
 pub use bucket_settings::{bucket_tags, cors, cors_by_name, served_website, website};
+pub use bucket_shares::{Reader, Share};
 pub use bucket_versions::{ListedVersion, VersionsPage};
 pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};
 pub use certificates::revoked_certificates;
@@ -129,6 +132,7 @@ pub use master_key::{
 };
 pub use name_index::names_to_index;
 pub use name_pattern::NamePattern;
+pub use new_readers::{ReadersCursor, ReadersPage, bucket_of_arrivals, new_readers};
 pub(crate) use nodes::is_before;
 pub use nodes::{
     NodeView, device_to_store, is_in_maintenance, node, node_by_incarnation, node_rows, nodes,

@@ -4,6 +4,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use chunk_format::cursor::{open_cursor, seal_cursor};
+use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::apply::RELEASE_0_10;
 use metadata_core::query::{self, Listing, RowBudget};
@@ -23,16 +24,34 @@ impl Session {
     }
 
     pub(crate) fn sealed_cursor(&self, listing: &Listing, cursor: &str) -> Result<String, DfsError> {
-        let kek = self.kek(&listing.bucket)?;
-        let sealed = seal_cursor(&kek, &listing.prefix, cursor, self.parts().keyring.entropy());
+        self.sealed_for(&listing.bucket, &listing.prefix, cursor)
+    }
+
+    pub(crate) fn sealed_for(
+        &self,
+        bucket: &v1::BucketRow,
+        prefix: &str,
+        cursor: &str,
+    ) -> Result<String, DfsError> {
+        let kek = self.kek(bucket)?;
+        let sealed = seal_cursor(&kek, prefix, cursor, self.parts().keyring.entropy());
         Ok(format!("{SEALED}{}", URL_SAFE_NO_PAD.encode(sealed)))
     }
 
     /// What a cursor says, whether it is sealed or plain. A caller may make one up, because it cannot leave the prefix.
     pub(crate) fn opened_cursor(&self, listing: &Listing, cursor: &str) -> Result<String, DfsError> {
+        self.opened_for(&listing.bucket, &listing.prefix, cursor)
+    }
+
+    pub(crate) fn opened_for(
+        &self,
+        bucket: &v1::BucketRow,
+        prefix: &str,
+        cursor: &str,
+    ) -> Result<String, DfsError> {
         let Some(encoded) = cursor.strip_prefix(SEALED) else { return Ok(cursor.to_owned()) };
         let sealed = URL_SAFE_NO_PAD.decode(encoded).unwrap_or_default();
-        open_cursor(&self.kek(&listing.bucket)?, &listing.prefix, &sealed).ok_or_else(|| {
+        open_cursor(&self.kek(bucket)?, prefix, &sealed).ok_or_else(|| {
             let message = "the cursor is not one of this bucket and prefix: begin again without it";
             DfsError::new(ErrorCode::InvalidArgument, message)
         })

@@ -3,6 +3,7 @@
 pub mod handed_out;
 mod link_settings;
 pub mod links;
+mod new_readers;
 mod public_files;
 
 pub(crate) mod published;
