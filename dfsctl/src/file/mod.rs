@@ -13,6 +13,7 @@ pub(crate) mod get;
 pub(crate) mod lock;
 pub(crate) mod ls;
 pub(crate) mod mv;
+mod new_readers;
 pub(crate) mod prove;
 pub(crate) mod put;
 mod refusal;

@@ -16,6 +16,7 @@ use super::file_links::FileLinks;
 use super::folder_links::{LinkReport, ending_command};
 use super::interrupted;
 use super::listing::{Deleted, files_under};
+use super::new_readers::{self, Consent};
 use super::not_found::{explained, is_directory, nothing_under};
 use super::refusal::{naming, prefixed};
 use super::{shared_subfolders, vacant_shares};
@@ -29,7 +30,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file, except for shared subdirectories whose new names are free.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nIf links or grants are left on the new name although no directory has it, mv asks first. Without a terminal it warns of links, and fails for grants."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file, except for shared subdirectories whose new names are free.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nmv names the users and links that gain access under the new name, and on a terminal asks first. Without a terminal it goes on, unless a grant is left on a new name that no directory has."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -45,8 +46,8 @@ pub(crate) struct MvArgs {
     /// Fail if the new name is taken
     #[arg(long, short)]
     no_clobber: bool,
-    /// Move a directory although links or grants that are left on the new name will share it
-    #[arg(long, requires = "recursive")]
+    /// Do not ask if others gain access, and move a directory although grants are left on its new name
+    #[arg(long)]
     allow_shared: bool,
     /// Share links follow, and work on. Not into another bucket, and not those made before the upgrade to 1.0
     #[arg(long)]
@@ -98,6 +99,7 @@ async fn move_all(
     from.file()?;
     to.file()?;
     let condition = Condition { if_version: args.if_version, if_to_version: args.no_clobber.then_some(0) };
+    confirm_readers(client, (from.path(), to.path()), from.bucket == to.bucket, args, context).await?;
     let file_links = FileLinks::find(client, from.path(), from.bucket != to.bucket).await;
     let moved = move_file(client, &from, &to, condition, args.options()).await;
     let (version, ended) = explained(client, &from, moved, DIRECTORIES).await?;
@@ -114,6 +116,17 @@ async fn move_all(
         format!("{} -> {}", format::printable(&from.to_string()), format::printable(&to.to_string()))
     })?;
     name_ended(links, args, context)
+}
+
+async fn confirm_readers(
+    client: &Client,
+    (from, to): (String, String),
+    renames: bool,
+    args: &MvArgs,
+    context: &Context,
+) -> Result<Consent, CliError> {
+    let arrival = v1::Arrival { from, from_version: None, to, renames };
+    new_readers::confirm(client, vec![arrival], "move", !args.allow_shared, context.output).await
 }
 
 /// Returns the new version.
@@ -161,7 +174,11 @@ async fn move_tree(
         let error = CliError::usage(format!("{taken} would be both moved and written over"));
         return Err(error.with_hint("move the directory to a new name first"));
     }
-    vacant_shares::confirm_move(client, &listed, &base, args.allow_shared, context.output).await?;
+    let folders = (from.folder(), base.folder());
+    let consent = confirm_readers(client, folders, from.bucket == base.bucket, args, context).await?;
+    if consent == Consent::NotAsked && !args.allow_shared {
+        vacant_shares::refuse_grants(client, &listed, &base, context.output).await?;
+    }
     // From now on the target is a directory, so the same command would move the rest into it.
     let again = interrupted::words(into || args.no_target_directory, "mv");
     let interrupted = format!(

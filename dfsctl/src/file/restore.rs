@@ -17,6 +17,7 @@ use serde::Serialize;
 use super::address::Address;
 use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
 use super::folder_links::LinkReport;
+use super::new_readers;
 use super::not_found::explained;
 use crate::moment::Moment;
 use crate::progress::Bar;
@@ -33,7 +34,8 @@ Examples:
 A bucket has older versions for its trash retention (`dfsctl bucket set --trash-retention`), or with versioning until
 they are deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
 A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.
-Without versioning, so is a file that had another name then and would be deleted or replaced.";
+Without versioning, so is a file that had another name then and would be deleted or replaced.
+Users and links that gain access to old content are named, and on a terminal restore asks first.";
 
 /// Bring back deleted or overwritten files
 #[derive(clap::Args, Debug)]
@@ -57,6 +59,9 @@ pub(crate) struct RestoreArgs {
     /// Where the version of that time is gone or in doubt, take the newest one from before, with a warning
     #[arg(long)]
     allow_gaps: bool,
+    /// Do not ask if others gain access
+    #[arg(long)]
+    allow_shared: bool,
     /// Show what would be restored, and change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -123,7 +128,8 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     }
 
     let progress = Progress::new();
-    let bar = Bar::follow(context.output, &progress, Some(changed.len() as u64));
+    let total = Some(changed.len() as u64);
+    let bar = Bar::follow(context.output, &progress, total);
     context.set_interrupt_message("interrupted; what was restored stays, and the same command goes on");
     let needs_copy = |file: &RestoredFile| file.action == Action::Restored && !args.dry_run;
     let needs_delete = |file: &RestoredFile| file.action == Action::Deleted && !args.dry_run;
@@ -138,6 +144,13 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     })
     .await;
     report.failed.append(&mut failed);
+    // The bar would write over the question.
+    drop(bar);
+    let restored = report.files.iter().filter(|file| file.action == Action::Restored);
+    let arrivals = restored.map(copy_of).map(new_readers::of_copy).collect();
+    new_readers::confirm(&client, arrivals, "restore", !args.allow_shared && !args.dry_run, context.output)
+        .await?;
+    let bar = Bar::follow(context.output, &progress, total);
     let to_copy: Vec<RestoredFile> = report.files.extract_if(.., |file| needs_copy(file)).collect();
     let versions = copy_all(&client, to_copy.iter().map(copy_of).collect(), &progress).await;
     for (file, version) in to_copy.into_iter().zip(versions) {
