@@ -4,8 +4,8 @@ import { beforeEach, test } from "node:test";
 
 Object.assign(globalThis, { location: { hash: "" }, addEventListener() {} });
 const load = (name) => import(`../../../gateway/console/files/operations/${name}.js`);
-const [{ advance, settle }, { Operation }, { transfer, undoPlan }, { newReaders }] = await Promise.all(
-  ["advance", "operation", "plan", "audience"].map(load),
+const [{ advance, settle }, { Operation }, { transfer, undoPlan }] = await Promise.all(
+  ["advance", "operation", "plan"].map(load),
 );
 
 /** Buckets without versioning. Only /b/ has a trash. */
@@ -243,26 +243,6 @@ test("a file that arrives behind the cursor is not left in the old folder withou
   write("/b/a/f", "f");
   after.Copy = () => write("/b/a/late", "late");
   assert.deepEqual(failed(await finish(begin({ tree: "move", from: "/b/a/", to: "/c/a/" }))), ["/b/a/"]);
-});
-
-test("only those are named who gain access, also by a link that was left on a name", () => {
-  const readers = Object.entries({ "/b/": "team", "/b/a/": "link", "/b/gone/deep/": "left", "/b/f": "file" });
-  const gained = (from, to) =>
-    newReaders(
-      [{ from, to }],
-      readers.map(([path, who]) => ({ path, who })),
-    ).join();
-  assert.equal(gained("/b/x", "/b/a/x"), "link");
-  assert.equal(gained("/c/x", "/b/a/x"), "team,link");
-  assert.equal(gained("/b/x/", "/b/gone/"), "left");
-  assert.equal(gained("/b/x", "/b/f"), "file");
-  for (const [from, to] of [
-    ["/b/a/x", "/b/a/y"],
-    ["/b/x", "/b/a2/x"],
-    ["/b/x", "/b/a"],
-    ["/b/x", "/b/f2"],
-  ])
-    assert.equal(gained(from, to), "");
 });
 
 test("a deletion that comes back in part says so", async () => {

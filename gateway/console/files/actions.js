@@ -100,8 +100,8 @@ export async function rename(entry) {
   if (!to || to === entry.path) return null;
   const resolved = await resolveCollisions("move", [{ entry, to }], folder, await termsOf(folder)).catch(reportFailure);
   if (!resolved?.items.length) return null;
-  const target = resolved.transfers[0].to;
-  if (!(await acceptsReaders(`Rename ${entry.name} to ${nameOf(target)}`, "Rename", resolved.transfers))) return null;
+  const target = resolved.targets[0];
+  if (!(await acceptsReaders(`Rename ${entry.name} to ${nameOf(target)}`, "Rename", resolved.items))) return null;
   const { isComplete } = await runOperation({
     title: `Renaming ${entry.name} to ${nameOf(target)}`,
     verb: "moved",
@@ -145,7 +145,7 @@ async function send(verb, selection, chosen) {
   }));
   const resolved = await resolveCollisions(verb, wanted, folder, terms);
   if (!resolved) return false;
-  if (!(await acceptsReaders(`${title} to ${nameOf(folder)}`, words.action, resolved.transfers))) return false;
+  if (!(await acceptsReaders(`${title} to ${nameOf(folder)}`, words.action, resolved.items))) return false;
   const { isComplete } = await runOperation({
     title: `${words.title} ${describe(entries)} to ${nameOf(folder)}`,
     verb: words.verb,

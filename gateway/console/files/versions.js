@@ -11,6 +11,8 @@ import { badge, button, pager, table, userText, whenLoaded } from "../ui/widgets
 import { Copies } from "./copies.js";
 import { diffView } from "./diff.js";
 import { PAGE_ROWS } from "./listing.js";
+import { acceptsReaders } from "./operations/audience.js";
+import { transfer } from "./operations/plan.js";
 import { isMedia, Media, noPreview, readText } from "./preview.js";
 import { exactDate } from "./timeline/moment.js";
 import { retentionText } from "./timeline/retention.js";
@@ -36,13 +38,18 @@ function Comparison({ files }) {
 function actions(file, current, mayRestore) {
   const { path, version } = file;
   const saved = exactDate(file.updatedUnixMs);
-  const restore = () => call("Copy", { from: { path, version }, to: path, ifVersion: current?.version ?? "0" });
+  const restore = async () => {
+    const steps = transfer("copy", { from: path, version, to: path });
+    if (!(await acceptsReaders(`Restore the version of ${saved}`, "Restore", [{ steps }]))) return;
+    const copied = call("Copy", { from: { path, version }, to: path, ifVersion: current?.version ?? "0" });
+    await report(copied, "Version restored");
+  };
   const isOlder = version !== current?.version;
   return [
     isOlder &&
       current &&
       button("Compare", () => openDialog("Changes since this version", h(Comparison, { files: [file, current] }))),
-    isOlder && mayRestore && button("Restore", () => report(restore(), "Version restored")),
+    isOlder && mayRestore && button("Restore", restore),
     menuButton(`More for the version of ${saved}`, () => [
       { label: "Download", icon: "download", link: { href: contentUrl(path, version), download: "" } },
       {

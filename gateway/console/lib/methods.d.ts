@@ -57,6 +57,8 @@ declare namespace dfs {
       },
       {
         restored: number;
+        /** In a dry run, those that would be restored. */
+        versions?: { path: string; version: string }[];
         deleted: number;
         newer: number;
         renamed: number;

@@ -158,6 +158,10 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
         }
     }
     let (mut restored, mut deleted, mut ended) = (copies.len(), deletes.len(), EndedShares::default());
+    // The page asks who would gain access to them.
+    let versions: Vec<Value> = (copies.iter().filter(|_| form.dry_run))
+        .map(|copy| json!({ "path": copy.to, "version": copy.from_version.map(Version) }))
+        .collect();
     if !form.dry_run {
         let progress = Progress::new();
         let versions = copy_all(client, copies.clone(), &progress).await;
@@ -182,6 +186,7 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
         ended.grants.iter().map(|grant| json!({ "path": grant.path, "name": grant.name })).collect();
     Ok(json!({
         "restored": restored,
+        "versions": versions,
         "deleted": deleted,
         "newer": newer,
         "renamed": page.renamed,

@@ -1,83 +1,150 @@
-// Who could read files under their new names, and cannot now. Links and grants name paths, also those that have no files.
-import { account, call, ignoring } from "../../lib/api.js";
-import { errorText } from "../../lib/format.js";
+// Asks the server who would gain access to files, and the user whether that is wanted.
+import { call, hasCode } from "../../lib/api.js";
+import { count, errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
-import { bucketOf, parentOf } from "../../lib/route.js";
-import { covers, loadLinks, rightsIn } from "../../sharing/exposure.js";
-import { EVERYONE, granteeName } from "../../sharing/roles.js";
+import { bucketOf } from "../../lib/route.js";
+import { ALL_USERS, EVERYONE, granteeName } from "../../sharing/roles.js";
 import { icon } from "../../ui/icons.js";
 import { userText } from "../../ui/widgets.js";
 import { askForm } from "./ask.js";
 
-/** @typedef {{from: string, to: string}} Transfer */
-/** `who` can read `path`, and all below a folder. @typedef {{path: string, who: string}} Reader */
+/** @import { Item } from "./plan.js" */
+/** @typedef {{from: string, fromVersion?: string, to: string, renames?: boolean}} Arrival */
 
-const READ = 1;
-/** Each costs a call, in a bucket that has something public. */
-const MAX_PUBLIC_CHECKS = 40;
+/** The server's limit. */
+const MAX_ARRIVALS = 128;
+/** With a cursor, that is within the gateway's limit for a call. */
+const MAX_BATCH_BYTES = 12_000;
 const MAX_NAMED = 10;
 
-/** @param {Transfer[]} transfers @param {Reader[]} readers */
-export function newReaders(transfers, readers) {
-  const gained = new Set();
-  for (const { from, to } of transfers) {
-    const old = new Set(readers.filter(({ path }) => covers(path, from)).map(({ who }) => who));
-    for (const { path, who } of readers) if (!old.has(who) && (covers(path, to) || covers(to, path))) gained.add(who);
-  }
-  return [...gained];
+/** @param {dfs.NewReader} reader */
+function describe({ kind, name, path }) {
+  if (kind === "READER_KIND_PUBLIC") return granteeName(EVERYONE);
+  if (kind === "READER_KIND_IPFS") return "Anyone on IPFS, because this bucket publishes its files";
+  if (kind === "READER_KIND_ALL_USERS") return granteeName(ALL_USERS);
+  return kind === "READER_KIND_LINK" ? `Anyone with ${name}'s link to ${path.replace(/^\/|\/$/g, "")}` : name;
 }
 
-/** As far as the user may know. All `to` are in one bucket. @param {Transfer[]} transfers @returns {Promise<Reader[]>} */
-async function readersOf(transfers) {
-  const folder = parentOf(transfers[0].to);
-  const name = bucketOf(folder);
-  const root = `/${name}/`;
-  /** @param {string} path */
-  const grantsIn = (path) => call("ListFolderGrants", { path }).catch(ignoring("permission_denied", "unimplemented"));
-  const [bucket, rights, { links, gaps }, folders] = await Promise.all([
-    call("GetBucket", { name }),
-    rightsIn(folder).catch(ignoring("permission_denied")),
-    // Not the cached ones, which would miss a link that was just made.
-    loadLinks(),
-    grantsIn(root).then((all) => all ?? grantsIn(folder)),
-  ]);
-  const failure = gaps.find(({ cut }) => !cut);
-  if (failure) throw new Error(failure.text);
+/** Each goes to one bucket, and fits into a call. @param {Arrival[]} arrivals */
+function batches(arrivals) {
+  /** @type {Arrival[][]} */
+  const all = [];
+  /** @type {Map<string, {arrivals: Arrival[], bytes: number}>} */
+  const open = new Map();
+  for (const arrival of arrivals) {
+    const bytes = new TextEncoder().encode(JSON.stringify(arrival)).length + 1;
+    let batch = open.get(bucketOf(arrival.to));
+    if (!batch || batch.arrivals.length === MAX_ARRIVALS || batch.bytes + bytes > MAX_BATCH_BYTES) {
+      batch = { arrivals: [], bytes: 0 };
+      open.set(bucketOf(arrival.to), batch);
+      all.push(batch.arrivals);
+    }
+    batch.arrivals.push(arrival);
+    batch.bytes += bytes;
+  }
+  return all;
+}
 
-  const readers = [...bucket.permissions.map((one) => ({ ...one, path: root })), ...(folders?.grants ?? [])]
-    .filter(({ name, actions }) => actions & READ && name !== account.value?.name)
-    .map(({ path, name }) => ({ path, who: granteeName(name) }));
-  if (!rights?.manage) readers.push({ path: root, who: `${bucket.ownerName}, and whoever has access to ${name}` });
-  if (bucket.publish !== "DAG_PROFILE_UNSPECIFIED")
-    readers.push({ path: root, who: "Anyone on IPFS, because this bucket publishes its files" });
-  for (const { path, user, upload, ended } of links)
-    if (!upload && !ended) readers.push({ path, who: `Anyone with ${user}'s link to ${path.replace(/^\/|\/$/g, "")}` });
-  if (bucket.public || bucket.publicFiles) {
-    const paths = transfers.flatMap(({ from, to }) => [to, from]).filter((path) => path.startsWith(root));
-    const places = new Set(paths.map((path) => (path.endsWith("/") ? path : parentOf(path))));
-    for (const place of [...places].slice(0, MAX_PUBLIC_CHECKS)) {
-      const { paths } = await call("ListPublicFiles", { path: place });
-      for (const path of paths) if (path.endsWith("/")) readers.push({ path, who: granteeName(EVERYONE) });
+/** Those who gain access by all that was added. */
+export class Audience {
+  /** @type {Set<string>} */
+  named = new Set();
+  /** Shares that the user may not list. Pages can count the same one, so there are at least so many. */
+  more = 0;
+  /** Why the server has not said who gains. */
+  doubt = "";
+
+  get needsConsent() {
+    return Boolean(this.named.size || this.more || this.doubt);
+  }
+
+  /** It never fails. @param {Arrival[]} arrivals */
+  async add(arrivals) {
+    for (const batch of batches(arrivals)) {
+      if (!this.doubt) await this.#addPages(batch).catch((error) => this.fail(error));
     }
   }
-  return readers;
+
+  /** From a dry run of `RestorePath`. @param {dfs.Methods["RestorePath"][1]} page */
+  addRestored({ versions, restored }) {
+    // A call can reach an older gateway than the one that has served the page.
+    if (!versions && restored) this.doubt = "The gateway is too old to tell.";
+    return this.add((versions ?? []).map(({ path, version }) => ({ from: path, fromVersion: version, to: path })));
+  }
+
+  /** @param {unknown} error */
+  fail(error) {
+    this.doubt = hasCode(error, "unimplemented") ? "The cluster is too old to tell." : errorText(error);
+  }
+
+  /** @param {Arrival[]} arrivals */
+  async #addPages(arrivals) {
+    let cursor = "";
+    do {
+      const page = await call("NewReaders", { arrivals, cursor });
+      for (const reader of page.readers) this.named.add(describe(reader));
+      this.more = Math.max(this.more, page.more);
+      cursor = page.nextCursor;
+    } while (cursor);
+  }
 }
 
-/** Asks only if somebody gains access, or may. @param {string} title @param {string} action @param {Transfer[]} transfers */
-export async function acceptsReaders(title, action, transfers) {
-  if (!transfers.length) return true;
-  let fields;
-  try {
-    const gained = newReaders(transfers, await readersOf(transfers));
-    if (!gained.length) return true;
-    fields = html`
-      <p>That place is shared, so more people will be able to open the files:</p>
-      <ul class="problem-list readers">
-        ${gained.slice(0, MAX_NAMED).map((who) => html`<li>${icon("users")}${userText(who)}</li>`)}
-        ${gained.length > MAX_NAMED && html`<li>and ${gained.length - MAX_NAMED} more</li>`}
-      </ul>`;
-  } catch (error) {
-    fields = html`<p>It is not known who can open what you put there. ${errorText(error)}</p>`;
+/** @param {Item} item @returns {Arrival[]} */
+function arrivalsOf(item) {
+  if ("tree" in item) {
+    const { tree, from, to } = item;
+    return to ? [{ from, to, renames: tree === "move" && bucketOf(from) === bucketOf(to) }] : [];
   }
+  if (!("steps" in item)) return [];
+  return item.steps
+    .filter(({ action }) => action !== "delete" && action !== "purge")
+    .map(({ action, from, version, to = from }) => ({
+      from,
+      fromVersion: version,
+      to,
+      renames: action === "rename" || action === "folder",
+    }));
+}
+
+/** @param {Item[]} items */
+export async function audienceOf(items) {
+  const audience = new Audience();
+  await audience.add(items.flatMap(arrivalsOf));
+  try {
+    for (const item of items) {
+      if (!("method" in item) || item.method !== "RestorePath") continue;
+      let cursor = "";
+      do {
+        const page = await call("RestorePath", { ...item.request, dryRun: true, cursor });
+        await audience.addRestored(page);
+        cursor = page.nextCursor;
+      } while (cursor && !audience.doubt);
+    }
+  } catch (error) {
+    audience.fail(error);
+  }
+  return audience;
+}
+
+/** For a dialog. @param {Audience} audience */
+export function audienceNote({ named, more, doubt }) {
+  const rest = Math.max(named.size - MAX_NAMED, 0) + more;
+  return [
+    named.size + more > 0 &&
+      html`
+        <p>That place is shared, so more people will be able to open the files:</p>
+        <ul class="problem-list readers">
+          ${[...named].slice(0, MAX_NAMED).map((who) => html`<li>${icon("users")}${userText(who)}</li>`)}
+          ${rest > 0 && html`<li>${icon("users")}Whoever holds ${count(rest)} more ${rest === 1 ? "share" : "shares"}</li>`}
+        </ul>`,
+    doubt && html`<p>It is not known who can open what you put there. ${doubt}</p>`,
+  ];
+}
+
+/** Asks only if somebody gains access, or may. @param {string} title @param {string} action @param {Item[]} items */
+export async function acceptsReaders(title, action, items) {
+  const audience = await audienceOf(items);
+  if (!audience.needsConsent) return true;
+  const fields = audienceNote(audience);
   return Boolean(await askForm(`${title}?`, { action: `${action} anyway`, fields, submit: () => true }));
 }

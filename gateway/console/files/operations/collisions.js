@@ -8,7 +8,6 @@ import { folded, freePath } from "./names.js";
 import { transfer } from "./plan.js";
 
 /** @import { Entry } from "../listing.js" */
-/** @import { Transfer } from "./audience.js" */
 /** @import { Answer, Collision } from "./collision-dialog.js" */
 /** @import { Terms } from "./lookup.js" */
 /** @import { Item, Problem } from "./plan.js" */
@@ -117,8 +116,9 @@ export async function resolveCollisions(verb, wanted, folder, terms) {
   const agreed = collisions.some((one) => one?.kind === "folder") ? await momentIn(folder) : undefined;
   const answers = await askAll(collisions, terms);
   if (!answers) return null;
-  /** @type {{items: Item[], problems: Problem[], transfers: Transfer[]}} */
-  const { items, problems, transfers } = { items: [], problems: [], transfers: [] };
+  /** @type {{items: Item[], problems: Problem[]}} */
+  const { items, problems } = { items: [], problems: [] };
+  /** @type {Set<string>} */
   const targets = new Set();
   for (const [index, { entry, to: plain }] of wanted.entries()) {
     const [other, answer, from] = [collisions[index]?.other, answers[index], entry.path];
@@ -132,12 +132,11 @@ export async function resolveCollisions(verb, wanted, folder, terms) {
     const to = needsNumber ? await neighbors.freePath(plain) : (joined?.path ?? plain);
     if (needsNumber) neighbors.add(entryOf(to, entry.info));
     targets.add(to);
-    transfers.push({ from, to });
     const isFinal = joined && terms.isFinal;
     if (entry.info) {
       const { version, size } = entry.info;
       items.push({ steps: transfer(verb, { from, version, size, to, over: joined?.info?.version, isFinal }) });
     } else items.push({ tree: verb, from, to, onTaken: joined && answer?.onTaken, agreed, isFinal });
   }
-  return { items, problems, transfers };
+  return { items, problems, targets: [...targets] };
 }

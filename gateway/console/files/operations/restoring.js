@@ -6,6 +6,7 @@ import { nameOf } from "../../lib/route.js";
 import { userText } from "../../ui/widgets.js";
 import { describe } from "../actions.js";
 import { askForm, confirm } from "./ask.js";
+import { acceptsReaders } from "./audience.js";
 import { runOperation } from "./run.js";
 
 /** @import { Entry } from "../listing.js" */
@@ -35,13 +36,11 @@ const fileItems = (action, entries) =>
   );
 
 /** @param {string} path @param {dfs.Deletion} deletion */
-export const restoreDeletion = (path, deletion) =>
-  runOperation({
-    title: `Restoring ${plural(deletion.files, "file")}`,
-    verb: "restored",
-    items: [restoring(path, deletion)],
-    total: deletion.files,
-  });
+export async function restoreDeletion(path, deletion) {
+  const [what, items] = [plural(deletion.files, "file"), [restoring(path, deletion)]];
+  if (!(await acceptsReaders(`Restore ${what}`, "Restore", items))) return;
+  await runOperation({ title: `Restoring ${what}`, verb: "restored", items, total: deletion.files });
+}
 
 /** @param {string} value @param {string} label @param {import("../../lib/html.js").Children} detail */
 const choice = (value, label, detail) => html`
@@ -84,6 +83,7 @@ export async function restore(entries, position) {
   const all = { firstVersion: "0", lastVersion: position };
   const trees = folders.map(({ path, deletions }) => restoring(path, scope === "all" ? all : deletions[0]));
   const items = [...fileItems("restore", entries), ...trees];
+  if (!(await acceptsReaders(`Restore ${describe(entries)}`, "Restore", items))) return;
   await runOperation({ title: `Restoring ${describe(entries)}`, verb: "restored", items });
 }
 

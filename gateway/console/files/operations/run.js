@@ -168,10 +168,8 @@ export async function undo(shown) {
   };
   if (shown.user !== account.value?.principalId) return;
   if (shown.ownUndo) return void (await shown.ownUndo(() => hide(shown)));
-  // These go back with what was added since.
-  const folders = [...shown.history, ...(shown.progress.batch?.chains ?? [])].flatMap(
-    ([{ action, from, to = from }]) => (action === "folder" ? { from: to, to: from } : []),
-  );
-  if (!(await acceptsReaders(`Undo: ${shown.plan.title}`, "Undo", folders))) return;
+  // Some steps of the open batch may have been done.
+  const { items } = undoPlan(shown.plan, [...shown.history, ...(shown.progress.batch?.chains ?? [])], []);
+  if (!(await acceptsReaders(`Undo: ${shown.plan.title}`, "Undo", items))) return;
   await (shown.status === "ended" ? reverse(shown) : takeOver(shown, reverse));
 }

@@ -1,12 +1,13 @@
 // What a restore to a moment would do. The numbers are the server's. The names are examples from the folders nearest the top.
 import { call } from "../../lib/api.js";
 import { bucketOf, keyOf } from "../../lib/route.js";
+import { Audience } from "../operations/audience.js";
 
 const MAX_NAMED_FAILURES = 1000;
 const MAX_EXAMPLES = 5;
 const MAX_SEARCHED_FOLDERS = 20;
 
-/** @typedef {{restored: number, newer: number, renamed: number, failures: number, failed: dfs.FileFailure[], partial: boolean, position?: string}} DryRun */
+/** @typedef {{restored: number, newer: number, renamed: number, failures: number, failed: dfs.FileFailure[], partial: boolean, audience: Audience, position?: string}} DryRun */
 
 /** @param {{path: string, asOfUnixMs: number, position?: string}} request @param {AbortSignal} signal */
 export async function dryRun(request, signal) {
@@ -18,6 +19,7 @@ export async function dryRun(request, signal) {
     failures: 0,
     failed: [],
     partial: false,
+    audience: new Audience(),
     position: request.position,
   };
   let cursor = "";
@@ -31,6 +33,7 @@ export async function dryRun(request, signal) {
       dryRun: true,
       cursor,
     });
+    await total.audience.addRestored(page);
     total.restored += page.restored;
     total.newer += page.deleted;
     total.renamed += page.renamed;

@@ -10,6 +10,7 @@ import { form } from "../../ui/forms.js";
 import { icon } from "../../ui/icons.js";
 import { closeDialog, openDialog } from "../../ui/overlays.js";
 import { button, notice, userText, whenLoaded } from "../../ui/widgets.js";
+import { audienceNote } from "../operations/audience.js";
 import { runOperation } from "../operations/run.js";
 import { dryRun, examples } from "./dry-run.js";
 import { failureText } from "./failures.js";
@@ -87,7 +88,7 @@ const group = (name, tone, title, lines, total, control) => html`
 /** @param {{restore: Restore, counted: DryRun}} props */
 function Question({ restore, counted }) {
   const { path, at, bucket, rights, undoUpTo } = restore;
-  const { restored, newer, renamed, failures, failed, partial } = counted;
+  const { restored, newer, renamed, failures, failed, partial, audience } = counted;
   const [deleteNewer, setDeleteNewer] = useState(Boolean(undoUpTo) && rights.delete);
   const names = useOnce(async (signal) => (path.endsWith("/") ? examples(path, at, counted, signal) : undefined)).data;
   /** @param {string} file */
@@ -126,6 +127,7 @@ function Question({ restore, counted }) {
   const isFinal = keptMs === 0;
   const fields = [
     effects,
+    audienceNote(audience),
     isFinal
       ? notice(
           "bad",
@@ -137,7 +139,8 @@ function Question({ restore, counted }) {
     if (!restored && !deleteNewer) throw new Error("nothing would change: only newer files differ");
     return run(restore, counted, deleteNewer);
   };
-  return form({ action: "Restore", danger: isFinal, fields, submit, cancel: closeDialog });
+  const action = audience.needsConsent ? "Restore anyway" : "Restore";
+  return form({ action, danger: isFinal, fields, submit, cancel: closeDialog });
 }
 
 /** @param {Restore} restore */
