@@ -225,6 +225,7 @@ pub const SCENARIOS: &[Scenario] = &[
     restore_gaps::RESTORE_GAPS,
     readers::CASES,
     readers::SEEDS,
+    readers::KEPT_SHARES,
     clones::CLONE_AS_OF,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,

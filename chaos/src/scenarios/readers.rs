@@ -34,6 +34,16 @@ pub const SEEDS: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const KEPT_SHARES: Scenario = Scenario {
+    name: "kept-shares",
+    about: "An editor's save keeps type, metadata, tags and ACL. Finishing a stopped move keeps the grants and links of \
+            subfolders. A change of a bucket names the links that it ends.",
+    run: |_| run("kept_shares.py", |command| command),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 /// The script starts its own cluster. Its namespaces end all servers and mounts with it.
 fn run(script: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     let interpreter = python::for_mounts(true)?;

@@ -6,13 +6,14 @@ use dfs_proto::v1::{self, FileChangeCause, FileChangeKind, Versioning};
 use dfs_types::{BucketId, ErrorCode, FileId};
 
 use super::access_list_tests::{Case, code};
+use super::lifecycle_tests::pass;
 use super::policy_tests::{only_if, policy, statement};
-use crate::authz::{Actions, EVERYONE};
+use crate::authz::{Action, Actions, EVERYONE};
 use crate::query;
 use crate::rows;
 use crate::rows::feed::FeedEntries;
 use crate::rows::versions::{Newest, Versions};
-use crate::rules::features::{RELEASE_0_10, RELEASE_0_11};
+use crate::rules::features::{RELEASE_0_10, RELEASE_0_11, RELEASE_0_12};
 use crate::testing::*;
 
 fn opened(world: &World, bucket: &[u8], key: &str) -> Option<v1::OpenedVersion> {
@@ -181,6 +182,124 @@ fn an_edit_does_not_pass_a_policy_that_forbids_the_acl_by_its_header() {
     case.world.ok(case.ann, policy(vec![only_if(no_put, "s3:x-amz-acl", v1::PolicyTest::Like, "public*")]));
     case.world.ok(case.ann, edit(&case));
     assert!(case.reads(EVERYONE, "a").is_err());
+}
+
+/// Bob has uploaded `b` with the ACL that rclone sends.
+fn uploaded_by_bob(level: u32) -> Case {
+    let mut case = public_file(level);
+    assert_eq!(case.s3(case.bob, "private", put_inline(&case.photos, "b", b"his")), None);
+    case
+}
+
+/// A colleague who was removed kept what he had uploaded, and made links to it.
+#[test]
+fn the_entry_of_a_writer_holds_only_while_the_writer_may_put_the_key() {
+    let mut case = uploaded_by_bob(RELEASE_0_11);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    case.world.ok(ann, share("photos", bob, Actions::NONE));
+    assert_eq!(case.reads(bob, "b"), Ok(()), "members of level 11 apply it so");
+    case.world.ok(case.world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_12 }));
+    assert!(case.reads(bob, "b").is_err());
+    let v1::HeadRow { file_id, version, .. } = case.world.head(&photos, "b").unwrap();
+    let set =
+        v1::SetFileAccess { bucket_id: photos, key: "b".into(), file_id, version, ..Default::default() };
+    assert!(case.s3(bob, "private", Kind::SetFileAccess(set)).is_some());
+
+    for (resource, holds) in [("photos/a", false), ("photos/b", true)] {
+        case.world.ok(ann, policy(vec![statement(false, bob, "s3:putobject", resource)]));
+        assert_eq!(case.reads(bob, "b").is_ok(), holds, "{resource}");
+    }
+}
+
+#[test]
+fn the_entry_of_a_writer_does_not_outlast_the_edit_of_another() {
+    let mut case = uploaded_by_bob(RELEASE_0_12);
+    let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+    case.world.ok(ann, share("photos", bob, Actions::NONE.with(Action::Write)));
+    for (editor, holds) in [(bob, true), (ann, false)] {
+        case.world.ok(editor, marked(put_inline(&photos, "b", b"new"), edit_of(&case.world, &photos, "b")));
+        assert_eq!(case.reads(bob, "b").is_ok(), holds);
+    }
+}
+
+/// Ann's public file `a` has been renamed to its backup by a mount.
+fn backed_up(level: u32, keep_ms: u64, versioning: Versioning) -> Case {
+    let mut case = public_file(level);
+    let (name, versioning) = ("photos".into(), versioning.into());
+    let set = v1::SetBucket { name, keep_ms: Some(keep_ms), versioning, ..Default::default() };
+    case.world.ok(case.ann, Kind::SetBucket(set));
+    let Kind::RenameFile(c) = rename(&case.photos, "a", "a~") else { unreachable!() };
+    case.world.ok(case.ann, Kind::RenameFile(v1::RenameFile { keep_shares: true, ..c }));
+    case
+}
+
+/// Whether `a` has its tags, and whether it is public.
+fn labels(case: &Case) -> (bool, bool) {
+    (current(case, "a").sealed_tags == "web", case.reads(EVERYONE, "a").is_ok())
+}
+
+/// A save in vim dropped the tag that hid a draft.
+#[test]
+fn a_save_inherits_the_tags_at_once_and_the_acl_when_the_backup_goes() {
+    for (keep_ms, versioning) in [(0, Versioning::Off), (1000, Versioning::Off), (0, Versioning::On)] {
+        for by_temporary_file in [false, true] {
+            let mut case = backed_up(RELEASE_0_12, keep_ms, versioning);
+            let (ann, photos) = (case.ann, case.photos.clone());
+            case.world.ok(ann, put_inline(&photos, "tmp", b"new"));
+            let renamed = marked(rename(&photos, "tmp", "a"), edit_of(&case.world, &photos, "a"));
+            case.world.ok(ann, if by_temporary_file { renamed } else { edit(&case) });
+            assert_eq!(labels(&case), (true, false));
+            case.world.ok(ann, edit(&case));
+            case.world.ok(ann, delete(&photos, "a~"));
+            assert_eq!(labels(&case), (true, true));
+        }
+    }
+}
+
+#[test]
+fn what_is_no_save_gets_no_acl_from_a_backup() {
+    let outcome = |level: u32, steps: &dyn Fn(&mut Case)| {
+        let mut case = backed_up(level, 0, Versioning::Off);
+        steps(&mut case);
+        case.world.ok(case.ann, delete(&case.photos, "a~"));
+        labels(&case)
+    };
+    let by_ann = |case: &mut Case, kind: Kind| drop(case.world.ok(case.ann, kind));
+    let edits = |case: &mut Case| drop(case.world.ok(case.ann, edit(case)));
+    assert_eq!(outcome(RELEASE_0_11, &edits), (false, false));
+    let late = |case: &mut Case| {
+        pass(&mut case.world, 61_000);
+        edits(case);
+    };
+    assert_eq!(outcome(RELEASE_0_12, &late), (true, false));
+    let by_another = |case: &mut Case| drop(case.world.ok(case.bob, edit(case)));
+    assert_eq!(outcome(RELEASE_0_12, &by_another), (true, false));
+    let replaced = |case: &mut Case| {
+        edits(case);
+        by_ann(case, put_inline(&case.photos.clone(), "a", b"secret"));
+    };
+    assert_eq!(outcome(RELEASE_0_12, &replaced), (false, false));
+    let made_again = |case: &mut Case| {
+        edits(case);
+        by_ann(case, delete(&case.photos.clone(), "a"));
+        edits(case);
+    };
+    assert_eq!(outcome(RELEASE_0_12, &made_again), (false, false));
+    let renamed_again = |case: &mut Case| {
+        for (from, to) in [("a~", "b"), ("b", "a~")] {
+            by_ann(case, rename(&case.photos.clone(), from, to));
+        }
+        edits(case);
+    };
+    assert_eq!(outcome(RELEASE_0_12, &renamed_again), (false, false));
+}
+
+#[test]
+fn an_edit_is_not_run_if_the_leader_has_seen_another_backup() {
+    let mut case = backed_up(RELEASE_0_12, 0, Versioning::Off);
+    let outdated = edit(&case);
+    case.world.ok(case.ann, chmod(&case, "a~", 1));
+    case.world.fails(case.ann, outdated, ErrorCode::Unavailable);
 }
 
 /// Members of release 0.10 do not know the field.

@@ -30,7 +30,7 @@ impl Team {
         Self::at_level(RELEASE_0_10)
     }
 
-    fn at_level(level: u32) -> Self {
+    pub fn at_level(level: u32) -> Self {
         let mut world = World::at_level(level);
         let (ann, bob) = (world.user("ann"), world.user("bob"));
         let photos = world.ok(ann, bucket("photos", 3, 24 * 3600 * 1000)).created_id;

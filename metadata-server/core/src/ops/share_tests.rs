@@ -11,6 +11,7 @@ use super::rename_prefix_tests::command;
 use super::share_testing::{Team, ended};
 use crate::authz::{Action, Actions};
 use crate::query;
+use crate::rules::features::RELEASE_0_12;
 use crate::rules::folder_shares;
 use crate::testing::*;
 
@@ -133,6 +134,42 @@ fn the_link_of_another_user_does_not_follow_onto_a_file() {
     }
     let onto = team.world.ok(team.bob, team.renaming("flyer", "salaries", true));
     assert_eq!(ended(&onto), ["/photos/flyer"]);
+}
+
+/// After a Replace, Undo brought the replaced file back under the link of the user who had moved.
+#[test]
+fn from_level_12_on_a_link_follows_only_to_a_name_that_no_other_file_had() {
+    let uses: [fn(&mut Team); 3] =
+        [|_| {}, |team| drop(team.delete("b")), |team| drop(team.rename("b", "elsewhere", false))];
+    for (versioning, use_name) in BOTH.into_iter().flat_map(|one| uses.map(|used| (one, used))) {
+        let mut team = Team::at_level(RELEASE_0_12).with_versioning(versioning);
+        team.put("a", 1);
+        team.put("b", 2);
+        use_name(&mut team);
+        let link = team.link(team.ann, "a");
+        for (from, to) in [("a", "free"), ("free", "a")] {
+            assert_eq!(team.rename(from, to, true).ended_shares, None);
+            assert_eq!(team.gives(link, to), Some(1));
+        }
+        let has_history = team.world.head(&team.photos, "b").is_some();
+        let onto = team.rename("a", "b", true);
+        assert_eq!(
+            (ended(&onto) == ["/photos/a"], team.link_row(link).is_none()),
+            (has_history, has_history)
+        );
+    }
+}
+
+#[test]
+fn a_link_of_level_11_follows_its_file_there_and_back_after_the_upgrade() {
+    let mut team = Team::new().with_versioning(Versioning::On);
+    team.put("a", 1);
+    let link = team.link(team.ann, "a");
+    team.world.ok(team.world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_12 }));
+    for (from, to) in [("a", "b"), ("b", "a"), ("a", "b")] {
+        team.rename(from, to, true);
+        assert_eq!(team.gives(link, to), Some(1));
+    }
 }
 
 #[test]
