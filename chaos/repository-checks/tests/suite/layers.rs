@@ -12,7 +12,8 @@ const EDGES: &[(&str, u32, &[&str])] = &[
     // Between 1 and 2: parts may use its messages.
     ("dfs-proto", 1, &["dfs-types"]),
     ("atomic-file", 1, &[]),
-    ("metadata-core", 2, &["dfs-types", "dfs-proto"]),
+    // ipfs-format: to read which files a published folder names.
+    ("metadata-core", 2, &["dfs-types", "dfs-proto", "ipfs-format"]),
     ("chunk-format", 2, &["dfs-types"]),
     ("s3-protocol", 2, &["dfs-types", "dfs-proto"]),
     ("cluster-health", 2, &["dfs-types", "dfs-proto"]),

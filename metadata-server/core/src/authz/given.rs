@@ -58,6 +58,8 @@ pub(crate) struct Given {
     bucket: String,
     /// Of a folder: what the keys in it begin with.
     key: String,
+    /// Of a published version that a rename has left under another key. It is read there.
+    stored_key: Option<String>,
     what: What,
     /// Of a link to a file that has lost its name. It covers nothing, except in `begun_read.rs`.
     pub(super) lapsed: bool,
@@ -124,7 +126,15 @@ impl Given {
             (None, true) => What::Folder,
             (None, false) => What::File,
         };
-        Ok(Some(Self { bucket_id: row.bucket_id, bucket: bucket.name, key: row.key, what, lapsed, since }))
+        Ok(Some(Self {
+            bucket_id: row.bucket_id,
+            bucket: bucket.name,
+            key: row.key,
+            stored_key: None,
+            what,
+            lapsed,
+            since,
+        }))
     }
 
     fn by_publication(kv: &dyn KvRead, publication: u64) -> Result<Option<Self>, DfsError> {
@@ -140,7 +150,9 @@ impl Given {
             true => What::PublishedNames,
             false => What::Published(FileId::from_slice(&row.file_id)?, row.version),
         };
+        let is_elsewhere = !row.named_file_id.is_empty();
         Ok(Some(Self {
+            stored_key: is_elsewhere.then(|| publishing::stored_key(kv, &row)).transpose()?,
             bucket_id: row.bucket_id,
             bucket: bucket.name,
             key: row.key,
@@ -161,6 +173,7 @@ impl Given {
             bucket_id: row.bucket_id,
             bucket: waiting.bucket.name,
             key: waiting.key,
+            stored_key: None,
             what,
             lapsed: false,
             since: 0,
@@ -197,11 +210,15 @@ impl Given {
         }
     }
 
+    fn is_key(&self, key: &str) -> bool {
+        key == self.key || self.stored_key.as_deref() == Some(key)
+    }
+
     /// Whether it allows this by itself. A link does not: its maker must be allowed to do it.
     pub(super) fn allows(&self, bucket: &v1::BucketRow, key: &str, called: S3Action) -> bool {
         let is_given = match self.what {
             What::Published(..) => {
-                key == self.key && matches!(called, S3Action::GetObject | S3Action::GetObjectVersion)
+                self.is_key(key) && matches!(called, S3Action::GetObject | S3Action::GetObjectVersion)
             }
             What::PublishedNames => key.starts_with(&self.key) && called == S3Action::ListBucket,
             What::File | What::Folder | What::Uploads | What::ToPublish(..) => false,
@@ -215,7 +232,7 @@ impl Given {
             // The row of a committed upload has no key any more, and only answers a repeated commit.
             What::Uploads if key.is_empty() => true,
             What::Uploads => key.strip_prefix(&self.key).is_some_and(|name| !name.contains('/')),
-            What::File | What::Published(..) | What::ToPublish(..) => key == self.key,
+            What::File | What::Published(..) | What::ToPublish(..) => self.is_key(key),
             What::PublishedNames => false,
         };
         is_inside && !self.lapsed && bucket == self.bucket && self.actions().has(action)

@@ -14,6 +14,7 @@ use crate::rows::published::{
     blocks_in, listed_as,
 };
 use crate::rows::versions::{Newest, Versions};
+use crate::rules::published::{NAMED_ONLY, other_named_file};
 
 pub(super) fn published(kv: &dyn KvRead) -> Found {
     let publications: BTreeMap<u64, v1::PublicationRow> = all::<Publications>(kv)?.into_iter().collect();
@@ -32,6 +33,11 @@ pub(super) fn published(kv: &dyn KvRead) -> Found {
         files += 1;
         let file = FileId::from_slice(&row.file_id).map_err(|error| error.to_string())?;
         let by_file = one::<PublicationsByFile>(kv, &(file, row.version, *number))?;
+        if let Some(named) = other_named_file(row).map_err(|error| error.to_string())? {
+            files += 1;
+            let by_name = one::<PublicationsByFile>(kv, &(named, NAMED_ONLY, *number))?;
+            hold(named != file && by_name.is_some(), || format!("publication {number} has lost its name"))?;
+        }
         let version = one::<Versions>(kv, &(file, Newest(row.version)))?;
         hold(by_file.is_some() && version.is_some_and(|version| version.published), || {
             format!("publication {number} does not end with its version")

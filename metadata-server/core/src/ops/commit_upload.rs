@@ -102,6 +102,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         key: &upload.key,
         file_id: FileId::from_slice(&upload.file_id)?,
         spare_id: FileId(id.0),
+        may_publish: true,
         if_version: c.if_version,
         edit: c.edit.as_deref(),
     };

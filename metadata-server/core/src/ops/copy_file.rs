@@ -13,7 +13,7 @@ use crate::rows::files::Files;
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::forms::{self, Check};
 use crate::rules::versions::{self, Target, install, installed_serial, policy_for, unused_id};
-use crate::rules::{access_lists, buckets, edits, features, locks, manifests, tags, versioning};
+use crate::rules::{access_lists, buckets, edits, features, locks, manifests, publishing, tags, versioning};
 
 pub(super) fn check(c: &v1::CopyFile) -> Check {
     forms::id(&c.from_file_id, "source file id")?;
@@ -78,6 +78,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CopyFile) -> OpResult {
         key: &c.key,
         file_id: FileId::from_slice(&c.file_id)?,
         spare_id: unused_id(ctx.position),
+        may_publish: publishing::queues_copy(ctx, &bucket, from_id, c.from_version)?,
         if_version: c.if_version,
         edit: c.edit.as_deref(),
     };

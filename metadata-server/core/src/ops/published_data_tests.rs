@@ -111,7 +111,8 @@ fn unpublishing_by_root_gives_up_after_many_of_others() {
     let new = world.ok(ann, Kind::Publish(publish(&world, &photos, "b", digest(1)))).publication;
     let found = |world: &World, user, most, looks| {
         let found = query::to_unpublish(&world.kv, &world.viewer(user), &digest(1), most, looks);
-        found.map_err(|error| error.code)
+        let numbers = |found: Vec<query::Numbered>| found.iter().map(|found| found.0).collect::<Vec<_>>();
+        found.map(|(found, more)| (numbers(found), more)).map_err(|error| error.code)
     };
     assert_eq!(found(&world, ann, 9, 9), Ok((vec![old, new], false)));
     assert_eq!(found(&world, ann, 1, 9), Ok((vec![old], true)));

@@ -88,6 +88,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
         key: &c.key,
         file_id: FileId::from_slice(&c.file_id)?,
         spare_id: FileId(id.0),
+        may_publish: true,
         if_version: c.if_version,
         edit: c.edit.as_deref(),
     };

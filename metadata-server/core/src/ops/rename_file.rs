@@ -36,8 +36,8 @@ use crate::rules::versions::{
     nth_unused_id, policy_for,
 };
 use crate::rules::{
-    access_lists, bound_links, buckets, edits, file_locks, manifests, opened_versions, published, saves,
-    shared_folders, shares, tags, temporary_files, version_times, versioning,
+    access_lists, bound_links, buckets, edits, file_locks, manifests, opened_versions, published, publishing,
+    saves, shared_folders, shares, tags, temporary_files, version_times, versioning,
 };
 
 pub(super) fn check(c: &v1::RenameFile) -> Check {
@@ -242,6 +242,7 @@ fn write_over(
         key: &c.to,
         file_id: new,
         spare_id: new,
+        may_publish: publishing::queues_rename(ctx, from, head.version)?,
         if_version: c.if_to_version,
         edit: edit.as_ref(),
     };
@@ -252,7 +253,7 @@ fn write_over(
         let installed = v1::VersionRow { shares_number: true, ..ctx.must_get::<Versions>(&key)? };
         ctx.put::<Versions>(&key, &installed);
     }
-    published::move_version(ctx, (from, head.version), (file_id, position), &c.to)?;
+    published::write_over(ctx, (from, head.version), (file_id, position), &c.to)?;
     if is_kept
         || !temporary_files::drop_renamed(ctx, from, head.version, edits::given(ctx, c.edit.as_deref())?)?
     {

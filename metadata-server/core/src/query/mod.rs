@@ -17,12 +17,14 @@ mod cluster;
 mod conversions;
 mod copies;
 mod default_copies;
+mod ended_folders;
 mod enrollment;
 mod feed;
 mod feed_retention;
 mod file_locks;
 mod files;
 mod find;
+mod folder_blocks;
 mod folder_grants;
 mod folder_moves;
 mod former_folders;
@@ -102,6 +104,7 @@ pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
 pub use default_copies::{copies_rise_has_step, copies_rising_to, highest_min_ack};
+pub use ended_folders::{Ending, LinkCursor, with_files_of_folders};
 pub use enrollment::{
     enrolled_server, enrolled_servers, has_joined_anew, is_revoked, issuer, join_token, join_tokens,
     must_be_certifiable,
@@ -146,7 +149,7 @@ pub use public_files::{PublicPage, public_files};
 pub use published::{
     Numbered, PlaceOfRoot, PublishedBlock, WaitingPage, can_publish, find_published, has_name, is_current,
     is_to_publish, publication, publication_gives, publications_below, publications_of_file,
-    publications_of_root, publications_page, publishing_refusal, to_unpublish, waiting_below,
+    publications_of_root, publications_page, publishing_refusal, stored_key, to_unpublish, waiting_below,
     waiting_to_publish,
 };
 pub use read::{Window, WindowChunk, inline, window};

@@ -5,13 +5,14 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::{
-    DIGEST_BYTES, ENOUGH_SAME_BLOCKS, KIB, MAX_LIST_ROWS_EXAMINED, MAX_SAME_BLOCKS, MAX_SAME_PUBLISHERS,
+    DIGEST_BYTES, ENOUGH_SAME_BLOCKS, MAX_LIST_ROWS_EXAMINED, MAX_SAME_BLOCKS, MAX_SAME_PUBLISHERS,
     MAX_UNPUBLISHED_AT_ONCE,
 };
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 use sha2::{Digest as _, Sha256};
 
 use super::FileView;
+use super::folder_blocks::{BYTES_OF_LOOK, MAX_WITNESS_LOOKS, PublishedFolder};
 use crate::authz::{AccessRequest, Action, Authorized, Horizon, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rights::Operation;
@@ -26,10 +27,10 @@ use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Kind, RowError, Tail};
 use crate::rules::published::is_complete;
 use crate::rules::published_data::published_data;
-use crate::rules::publishing::{Waiting, is_refused, is_there, waiting, why_closed};
+use crate::rules::publishing::{self, Waiting, is_refused, is_there, waiting, why_closed};
 
-/// Reading so much of a block that turns out to be another one is as much work as a look at a publication.
-const BYTES_OF_LOOK: usize = 16 * KIB as usize;
+/// The search for a folder's files counts so much less than a look at a publication that each publisher gets a turn.
+const WITNESS_LOOKS_PER_LOOK: usize = 4 * MAX_WITNESS_LOOKS * MAX_SAME_PUBLISHERS / MAX_SAME_BLOCKS;
 
 /// A publication and its number.
 pub type Numbered = (u64, v1::PublicationRow);
@@ -82,14 +83,17 @@ pub fn find_published(
             let data = published_data(kv, publication, offset, length)?;
             let is_same =
                 if row.folder { Sha256::digest(&data)[..] == digest[..] } else { data[..] == digest[..] };
-            if is_same {
+            let mut folder = PublishedFolder::new(kv, publication, &row);
+            if is_same && (!row.folder || folder.serves(data.clone())?) {
                 let block = row.folder.then_some(data);
                 found.push(PublishedBlock { publication, row, offset, block });
                 continue;
             }
-            // Another digest begins in the same way in the index. The right one can stand behind it.
-            next = (publisher, publication, offset + 1);
-            looks += data.len() / BYTES_OF_LOOK;
+            if !is_same {
+                // Another digest begins in the same way in the index. The right one can stand behind it.
+                next = (publisher, publication, offset + 1);
+            }
+            looks += data.len() / BYTES_OF_LOOK + folder.looks / WITNESS_LOOKS_PER_LOOK;
         }
         let (_, end) = rows::prefix_range::<PublishedBlocks>(&publisher);
         turns.extend(match next_block(kv, next, &end)? {
@@ -118,7 +122,7 @@ fn first_of_each_publisher(
 }
 
 /// The first row of the index from a key on, if it stands before `end`.
-fn next_block(
+pub(super) fn next_block(
     kv: &dyn KvRead,
     from: (u64, u64, u64),
     end: &[u8],
@@ -147,13 +151,24 @@ pub fn publication_gives(
     let version = rows::get::<Versions>(kv, &(FileId::from_slice(&row.file_id)?, Newest(row.version)))?;
     let Some(version) = version else { return Ok(false) };
     let target = Target { version: Some(&version), ..target };
-    if !authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObject))?.is_allowed() {
-        return Ok(false);
+    let key = publishing::stored_key(kv, row)?;
+    // A policy can hide the file under either name.
+    for key in [&row.key, &key] {
+        let request = AccessRequest::Target(Target { key, ..target }, S3Action::GetObject);
+        if !authorize(kv, viewer, request)?.is_allowed() {
+            return Ok(false);
+        }
     }
+    let target = Target { key: &key, ..target };
     let horizon = Horizon::of(kv, viewer, target, S3Action::GetObjectVersion)?;
     Ok(is_current(kv, row)?
         || (authorize(kv, viewer, AccessRequest::Target(target, S3Action::GetObjectVersion))?.is_allowed()
             && horizon.for_file(kv, FileId::from_slice(&row.file_id)?)?.shows_version(row.version, &version)))
+}
+
+/// The key under which a published version is read.
+pub fn stored_key(kv: &dyn KvRead, row: &v1::PublicationRow) -> Result<String, DfsError> {
+    Ok(publishing::stored_key(kv, row)?)
 }
 
 /// Whether the file has the published version now.
@@ -230,7 +245,11 @@ pub fn publications_of_root(
 }
 
 /// Whether this viewer may end the publication. These are the same as those who may publish.
-fn may_unpublish(kv: &dyn KvRead, viewer: &Viewer, row: &v1::PublicationRow) -> Result<bool, DfsError> {
+pub(super) fn may_unpublish(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    row: &v1::PublicationRow,
+) -> Result<bool, DfsError> {
     let Some(bucket) = rows::get::<Buckets>(kv, &BucketId::from_slice(&row.bucket_id)?)? else {
         return Ok(false);
     };
@@ -249,14 +268,14 @@ pub fn to_unpublish(
     root: &[u8; DIGEST_BYTES],
     most: usize,
     looks: usize,
-) -> Result<(Vec<u64>, bool), DfsError> {
+) -> Result<(Vec<Numbered>, bool), DfsError> {
     let (mut found, mut after) = (Vec::new(), Some(PlaceOfRoot::default()));
     for _ in 0..looks {
         let Some(last) = after.filter(|_| found.len() < most) else { return Ok((found, after.is_some())) };
         let (page, next) = publications_of_root(kv, root, last, most - found.len())?;
         for (publication, row) in page {
             if may_unpublish(kv, viewer, &row)? {
-                found.push(publication);
+                found.push((publication, row));
             }
         }
         after = next;
@@ -270,7 +289,11 @@ pub fn to_unpublish(
 }
 
 /// Whether the name of what was published is still there. That of a deleted file is not for everybody who may list a bucket.
+/// A folder is there while one of its files is.
 pub fn has_name(kv: &dyn KvRead, (publication, row): &Numbered) -> Result<bool, DfsError> {
+    if row.folder && is_complete(row) {
+        return Ok(PublishedFolder::new(kv, *publication, row).is_served()?);
+    }
     Ok(is_there(kv, *publication, row)?)
 }
 

@@ -2,7 +2,7 @@
 //!
 //! To publish a file is to let everybody read it. So those may who could also give it a public access list, and whatever
 //! closes a bucket for the public ends publications too. A publication is for one version. It ends with that version, and
-//! when the name of the file is deleted. Writing over the file does not end it.
+//! when the file is deleted. Writing over the file does not end it, and neither does a rename.
 
 use dfs_proto::v1;
 use dfs_types::limits::{
@@ -12,8 +12,9 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 
 use super::access_lists::NO_STRANGERS;
 use super::buckets;
+use super::features::RELEASE_0_12;
 use super::forms::{self, Check, invalid};
-use super::published::{bucket_of, file_of, is_complete, of_version};
+use super::published::{bucket_of, file_of, is_complete, named_file_of, of_version};
 use crate::authz::{AccessRequest, Action, EVERYONE, Rules};
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault, refuse};
@@ -75,20 +76,65 @@ pub(crate) fn is_refused(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<bool
 }
 
 /// Whether the name of a file still leads to the file, and was not deleted since a version of it was published. A file that is
-/// put after a deletion has the same id, and `since` tells them apart. Folders are always there.
+/// put after a deletion has the same id, and `since` tells them apart. Folders are judged by `query/folder_blocks.rs`.
 pub(crate) fn is_there(
     kv: &dyn KvRead,
     publication: u64,
     row: &v1::PublicationRow,
 ) -> Result<bool, RowError> {
-    let Some(file_id) = file_of(row)? else { return Ok(true) };
+    let Some((stored, named)) = file_of(row)?.zip(named_file_of(row)?) else { return Ok(true) };
     let head = rows::get::<Heads>(kv, &(bucket_of(row)?, Tail(row.key.clone())))?;
-    if head.is_none_or(|head| head.deleted || head.file_id != row.file_id) {
+    if head.is_none_or(|head| head.deleted || head.file_id.as_ref() != named.as_bytes()) {
         return Ok(false);
     }
-    let file = rows::get::<Files>(kv, &file_id)?;
-    // A rename can bring a version that was published before.
-    Ok(file.is_some_and(|file| file.since <= publication.max(row.version)))
+    if stored != named && rows::get::<Files>(kv, &stored)?.is_none_or(|file| file.purged) {
+        return Ok(false);
+    }
+    Ok(rows::get::<Files>(kv, &named)?.is_some_and(|file| is_of_present_file(publication, row, &file)))
+}
+
+/// Whether a publication has come to its name since that was last deleted. A rename can bring one that is older.
+pub(super) fn is_of_present_file(publication: u64, row: &v1::PublicationRow, named: &v1::FileRow) -> bool {
+    named.since <= publication.max(row.version).max(row.renamed_position)
+}
+
+/// The key in whose history a published version is.
+pub(crate) fn stored_key(kv: &dyn KvRead, row: &v1::PublicationRow) -> Result<String, RowError> {
+    match file_of(row)?.filter(|_| !row.named_file_id.is_empty()) {
+        Some(file) => Ok(rows::must_get::<Files>(kv, &file)?.key),
+        None => Ok(row.key.clone()),
+    }
+}
+
+/// Whether a bucket that publishes all it gets would queue what a rename makes of this version. From feature level 12 on, only new
+/// content publishes by itself: a renamed file merely stays in the queue.
+pub(crate) fn queues_rename(ctx: &Ctx<'_>, file: FileId, version: u64) -> Result<bool, RowError> {
+    if ctx.feature_level()? < RELEASE_0_12 {
+        return Ok(true);
+    }
+    let queued = ctx.get::<ToPublish>(&version)?.filter(|row| row.file_id.as_ref() == file.as_bytes());
+    queued.map_or(Ok(false), |row| Ok(waiting(ctx.kv(), version, &row)?.is_some()))
+}
+
+/// The same for a copy, such as a restore. Within a bucket, its content must have the CID already, or be about to get it.
+pub(crate) fn queues_copy(
+    ctx: &Ctx<'_>,
+    bucket: &v1::BucketRow,
+    file: FileId,
+    version: u64,
+) -> Result<bool, RowError> {
+    if bucket.publish == 0 {
+        return Ok(false);
+    }
+    if ctx.must_get::<Files>(&file)?.bucket_id != bucket.bucket_id || queues_rename(ctx, file, version)? {
+        return Ok(true);
+    }
+    for (publication, row) in of_version(ctx.kv(), file, version)? {
+        if row.profile == bucket.publish && is_complete(&row) && is_there(ctx.kv(), publication, &row)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Refused unless the caller may let everybody read in this bucket, and everybody could.

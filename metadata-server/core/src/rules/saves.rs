@@ -14,7 +14,7 @@ use dfs_types::{BucketId, CredentialId, DfsError};
 use super::features::RELEASE_0_12;
 use super::shares::KeyChange;
 use super::versions::{self, file_of};
-use super::{bound_links, edits, tags};
+use super::{bound_links, edits, published, tags};
 use crate::authz::Target;
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
@@ -28,7 +28,7 @@ const BACKUP_SUFFIXES: [&str; 2] = ["~", "___jb_old___"];
 const MAX_SAVE_MS: u64 = 60_000;
 
 /// The name of which this is the backup.
-fn original(key: &str) -> Option<&str> {
+pub(super) fn original(key: &str) -> Option<&str> {
     BACKUP_SUFFIXES.iter().find_map(|suffix| key.strip_suffix(suffix)).filter(|name| !name.ends_with('/'))
 }
 
@@ -141,7 +141,7 @@ pub(super) fn may_finish(kind: &Kind) -> bool {
     }
 }
 
-/// Gives the links and the ACL back to the files whose backups the command has taken away.
+/// Gives the links, the ACL and the publications back to the files whose backups the command has taken away.
 pub(super) fn finish(
     ctx: &mut Ctx<'_>,
     (bucket, settings): (BucketId, &v1::BucketRow),
@@ -152,12 +152,13 @@ pub(super) fn finish(
         let made = rows::must_get::<Versions>(ctx.before, &(file_of(backup)?, Newest(backup.version)))?;
         let is_soon = ctx.clock.cluster_ms.saturating_sub(made.written_ms) <= MAX_SAVE_MS;
         // A backup that is renamed back keeps its writer, and gets a new version.
-        let is_saved = |head: v1::HeadRow| {
+        let is_saved = |head: &v1::HeadRow| {
             !head.deleted && (head.owner.as_ref() == ctx.caller.as_bytes() || head.version == ctx.position)
         };
-        if !is_soon || !versions::head(ctx, bucket, key)?.is_some_and(is_saved) {
+        let Some(saved) = versions::head(ctx, bucket, key)?.filter(|head| is_soon && is_saved(head)) else {
             continue;
-        }
+        };
+        published::finish_save(ctx, (file_of(backup)?, backup.version), file_of(&saved)?, key)?;
         if made.saved_serial != 0
             && let Some((version, row)) = live(ctx.kv(), bucket, key)?
             && row.serial == made.saved_serial

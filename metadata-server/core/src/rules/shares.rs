@@ -43,9 +43,9 @@ pub(crate) fn settle(ctx: &mut Ctx<'_>, kind: &Kind) -> Result<(), Fault> {
     }
     for names in written::<Heads>(ctx)?.chunk_by(|one, next| one.0 == next.0) {
         let id = names[0].0;
-        let may_finish_save = saves::may_finish(kind);
-        let is_concerned =
-            |bucket: &v1::BucketRow| bucket.has_bound_shares || (may_finish_save && bucket.has_access_row);
+        let may_finish_save =
+            saves::may_finish(kind) && names.iter().any(|(_, Tail(key))| saves::original(key).is_some());
+        let is_concerned = |bucket: &v1::BucketRow| bucket.has_bound_shares || may_finish_save;
         let Some(bucket) = ctx.get::<Buckets>(&id)?.filter(is_concerned) else { continue };
         let changes = key_changes(ctx, before, names)?;
         if may_finish_save {

@@ -187,6 +187,8 @@ pub(crate) struct Target<'c> {
     pub spare_id: FileId,
     pub if_version: Option<u64>,
     pub edit: Option<&'c v1::EditFacts>,
+    /// A bucket that publishes all it gets shall publish this version.
+    pub may_publish: bool,
 }
 
 /// Makes `row` the current version of a name. Its number is the command's position. Returns the id of the file.
@@ -254,7 +256,7 @@ fn install_version(
     let own_id = versioning::gives_ids(target.bucket);
     let written_ms = written_ms(ctx)?;
     // Only a bucket that publishes all it gets does this, and there is none below feature level 6.
-    let is_published = target.bucket.publish != 0;
+    let is_published = target.bucket.publish != 0 && target.may_publish;
     let edit = edits::given(ctx, target.edit)?;
     let mut row = v1::VersionRow {
         own_id,

@@ -188,10 +188,11 @@ impl Operations {
         let content_type = open_root(&version_key, &bound, &version.sealed_root)?.content_type;
         let bucket = query::system::bucket_by_id(view, BucketId::from_slice(&row.bucket_id)?)?;
         let bucket = bucket.ok_or_else(not_published)?.name;
-        let path = format!("/{bucket}/{}", row.key);
+        let key = query::stored_key(view, row)?;
+        let path = format!("/{bucket}/{key}");
         let place = v1::ScopePlace {
             bucket,
-            key: row.key.clone(),
+            key,
             actions: Actions::READ.with(Action::History).bits(),
             ..Default::default()
         };
@@ -216,9 +217,10 @@ impl Operations {
         let page = query::publications_page(view, request.after, limit)?;
         let next = page.last().filter(|_| page.len() == limit).map_or(0, |(publication, _)| *publication);
         let mut roots = Vec::with_capacity(page.len());
-        for (publication, row) in page {
-            if self.gives(view, publication, &row, &v1::RequestFacts::default())? {
-                let v1::PublicationRow { root, profile, folder, size, .. } = row;
+        for found in page {
+            let is_given = self.gives(view, found.0, &found.1, &v1::RequestFacts::default())?;
+            if is_given && (!found.1.folder || query::has_name(view, &found)?) {
+                let (publication, v1::PublicationRow { root, profile, folder, size, .. }) = found;
                 roots.push(v1::PublishedRoot { publication, root, profile, folder, size });
             }
         }

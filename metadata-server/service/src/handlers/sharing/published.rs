@@ -9,7 +9,7 @@ use dfs_types::path::split_path;
 use dfs_types::{BucketId, DfsError, ErrorCode};
 use metadata_core::authz::{AccessRequest, Action, Authorized, S3Action, ScopeRequest, Target, authorize};
 use metadata_core::kv::KvRead;
-use metadata_core::query::{self, FileView, Numbered, PlaceOfRoot};
+use metadata_core::query::{self, FileView, LinkCursor, Numbered, PlaceOfRoot};
 
 use crate::handlers::buckets::manage::list_limit;
 use crate::handlers::users::principals::name_of;
@@ -56,7 +56,7 @@ fn info(kv: &dyn KvRead, found: Numbered, position: u64) -> Result<v1::Publicati
         stored_bytes: row.stored_bytes,
         user: name_of(kv, &row.principal_id)?,
         unix_ms: row.unix_ms,
-        current: query::is_current(kv, &row)?,
+        current: !deleted && query::is_current(kv, &row)?,
         root: row.root,
         position,
         deleted,
@@ -73,10 +73,8 @@ fn place_in(page: &str) -> Option<PlaceOfRoot> {
 /// What one command ends.
 struct ToEnd {
     command: v1::Unpublish,
-    /// There is more to end.
-    more: bool,
-    /// How far the queue of versions that are to be published was searched.
-    searched_to: u64,
+    /// All but the count, which only the command knows.
+    response: v1::UnpublishResponse,
 }
 
 impl Session {
@@ -154,28 +152,21 @@ impl Session {
         request: v1::UnpublishRequest,
     ) -> Result<v1::UnpublishResponse, DfsError> {
         let view = self.view().await?;
-        let position = view.position().0;
         let asked = request.clone();
-        let ToEnd { command, more, searched_to } =
+        let ToEnd { command, response } =
             self.scan(move |session| session.to_unpublish(&view, &asked)).await?;
         let is_empty = command.publications.is_empty() && command.waiting.is_empty();
         let is_repeated = self.answered(&request.mutation)?.is_some();
         if is_empty && !is_repeated {
-            return Ok(v1::UnpublishResponse { position, more, searched_to, ..Default::default() });
+            return Ok(response);
         }
         let result = self.propose(&request.mutation, Kind::Unpublish(command)).await?;
-        let answer = v1::UnpublishResponse {
-            count: result.count,
-            position: result.position,
-            more,
-            searched_to,
-            ..Default::default()
-        };
+        let answer = v1::UnpublishResponse { count: result.count, position: result.position, ..response };
         if !is_repeated {
             return Ok(answer);
         }
         // A repeated request gets its first answer, and what was found now is still there.
-        Ok(v1::UnpublishResponse { more: more || !is_empty, searched_to: request.after, ..answer })
+        Ok(v1::UnpublishResponse { more: answer.more || !is_empty, searched_to: request.after, ..answer })
     }
 
     fn to_unpublish(&self, view: &StateView, request: &v1::UnpublishRequest) -> Result<ToEnd, DfsError> {
@@ -183,9 +174,36 @@ impl Session {
             return self.to_unpublish_at(view, request);
         }
         let (root, most) = (digest(&request.root)?, MAX_UNPUBLISHED_AT_ONCE);
-        let (publications, more) = query::to_unpublish(view, self.viewer()?, &root, most, MOST_LOOKS)?;
-        let command = v1::Unpublish { publications, ..Default::default() };
-        Ok(ToEnd { command, more, searched_to: 0 })
+        let (found, more) = query::to_unpublish(view, self.viewer()?, &root, most, MOST_LOOKS)?;
+        let after = LinkCursor::from_number(request.after);
+        let ending = query::with_files_of_folders(view, self.viewer()?, found, None, after, most)?;
+        self.to_end(view, ending, Vec::new(), more, 0)
+    }
+
+    /// `searched_to`: how far the queue of versions that are to be published was searched.
+    fn to_end(
+        &self,
+        view: &StateView,
+        ending: query::Ending,
+        waiting: Vec<u64>,
+        more: bool,
+        searched_to: u64,
+    ) -> Result<ToEnd, DfsError> {
+        let (position, mut remaining) = (view.position().0, Vec::new());
+        for found in ending.remaining {
+            if self.may_list(view, &found)? {
+                remaining.push(info(view, found, position)?);
+            }
+        }
+        let response = v1::UnpublishResponse {
+            count: 0,
+            position,
+            more: more || ending.next.is_some(),
+            searched_to: ending.next.map_or(searched_to, LinkCursor::number),
+            remaining,
+            follows_blocks: true,
+        };
+        Ok(ToEnd { command: v1::Unpublish { publications: ending.publications, waiting }, response })
     }
 
     /// The same for a path, which can be that of a file and that of a folder.
@@ -193,8 +211,10 @@ impl Session {
         let (name, key) = split_path(&request.path)?;
         // One more can be a version that is to be published.
         let most = MAX_UNPUBLISHED_AT_ONCE - 1;
-        let (mut command, mut found) = (v1::Unpublish::default(), Vec::new());
-        let (mut searched_to, mut is_waiting) = (request.after, false);
+        let (mut queued, mut found) = (Vec::new(), Vec::new());
+        // Folders come after the queue.
+        let after = LinkCursor::from_number(request.after);
+        let (mut searched_to, mut is_waiting) = (if after.is_some() { 0 } else { request.after }, false);
         let folder = folder_key(key);
         let file = match folder == key {
             true => None,
@@ -203,22 +223,22 @@ impl Session {
         if let Some(file) = &file {
             found.extend(query::publications_of_file(view, file, most)?);
             if query::is_to_publish(view, file.version)? {
-                command.waiting.push(file.version);
+                queued.push(file.version);
             }
         }
         match query::bucket_for_setting(view, self.viewer()?, name.as_str(), S3Action::PutBucketAcl) {
             Ok(bucket) => {
                 let (id, mut left) = (bucket.id()?, most - found.len());
-                if request.below {
+                if request.below && after.is_none() {
                     // They come first. Otherwise a gateway could publish one of them after its publications have ended.
                     let (waiting, last, more) = query::waiting_below(view, id, &folder, request.after, left)?;
                     left -= waiting.len();
-                    command.waiting.extend(waiting);
+                    queued.extend(waiting);
                     (searched_to, is_waiting) = (last, more);
                 }
                 if !is_waiting {
                     // No key has a NUL, and what is listed has one behind its key.
-                    let prefix = if request.below { folder } else { format!("{folder}\0") };
+                    let prefix = if request.below { folder.clone() } else { format!("{folder}\0") };
                     found.extend(query::publications_below(view, id, &prefix, None, left)?.0);
                 }
             }
@@ -226,9 +246,11 @@ impl Session {
             Err(_) if file.is_some() => {}
             Err(error) => return Err(error),
         }
-        let more = is_waiting || found.len() + command.waiting.len() >= most;
-        command.publications = found.into_iter().map(|(publication, _)| publication).collect();
-        Ok(ToEnd { command, more, searched_to })
+        let more = is_waiting || found.len() + queued.len() >= most;
+        let (below, left) =
+            (request.below.then_some(folder.as_str()), MAX_UNPUBLISHED_AT_ONCE - queued.len());
+        let ending = query::with_files_of_folders(view, self.viewer()?, found, below, after, left)?;
+        self.to_end(view, ending, queued, more, searched_to)
     }
 
     /// None: there is no such file.
