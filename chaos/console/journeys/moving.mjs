@@ -209,6 +209,38 @@ await journey({
     assert.deepEqual((await api(ann, "ListLinks", {})).links, []);
   },
 
+  async "Undo and a restore ask before old content reaches a link that was made since"() {
+    await api(ann, "CreateBucket", { name: "reused", policy: { target: 1 }, keepMs: "3600000" });
+    await putFiles("/reused/Pay/", { "Old.txt": "old", "New.txt": "new", "Gone.txt": "gone" });
+    await api(ann, "Delete", { file: { path: "/reused/Pay/Gone.txt" } });
+    await visit(ann, "files/reused/Pay/");
+    await choose(ann, "New.txt", "Rename");
+    await submit(ann, "Rename", { "New name": "Old.txt" });
+    await submit(ann, "Replace");
+    await sees(ann, "Renamed to Old.txt");
+    await shareLink(ann, "/reused/Pay/");
+    const named = () => sees(dialog(ann), "Anyone with ann's link to reused/Pay");
+    await ended(ann, "Renamed to Old.txt", "Undo");
+    await named();
+    await submit(ann, "Cancel");
+
+    await visit(ann, "file/reused/Pay/Old.txt?tab=versions");
+    await button(ann, "Restore").click();
+    await named();
+    await submit(ann, "Cancel");
+    assert.deepEqual([await names("/reused/Pay/"), await cat("/reused/Pay/Old.txt")], [["Old.txt"], "new"]);
+
+    await visit(ann, "trash/reused/Pay/");
+    await button(ann, "Restore Gone.txt").click();
+    await named();
+    await submit(ann, "Cancel");
+    await button(ann, "Restore 1 file").click();
+    await named();
+    await submit(ann, "Restore anyway");
+    await ended(ann, "1 file restored");
+    assert.equal(await cat("/reused/Pay/Gone.txt"), "gone");
+  },
+
   async "a delete spares a file that arrives while it asks"() {
     await visit(ann, "files/team/");
     await choose(ann, "Tax2", "Delete");

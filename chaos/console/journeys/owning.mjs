@@ -168,7 +168,9 @@ await journey({
     await visit(ann, `history/site/?at=${at}`);
     await button(ann, "Restore to this moment").click();
     await ann.getByLabel("Delete what did not exist then").check();
-    await submit(ann, "Restore");
+    // The grant is newer than the deletion of z.txt.
+    await sees(ann.getByRole("dialog").locator(".readers"), "bob");
+    await submit(ann, "Restore anyway");
     await sees(ann, "1 file restored, 1,002 newer files deleted");
     assert.deepEqual(await grants("site"), ["bob /site/Www/"]);
     await sees(ann, "The access of bob to /site/New/ has ended");

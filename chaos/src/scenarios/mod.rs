@@ -224,6 +224,7 @@ pub const SCENARIOS: &[Scenario] = &[
     folders::RESTORE,
     restore_gaps::RESTORE_GAPS,
     readers::CASES,
+    readers::CONSENT,
     readers::SEEDS,
     readers::KEPT_SHARES,
     clones::CLONE_AS_OF,

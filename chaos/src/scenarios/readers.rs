@@ -22,6 +22,15 @@ pub const CASES: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const CONSENT: Scenario = Scenario {
+    name: "access-consent",
+    about: "dfsctl names who gains access by a move or a restore, and waits only on a terminal.",
+    run: |_| run("consent.py", |command| command),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 pub const SEEDS: Scenario = Scenario {
     name: "access-seeds",
     about: "Four users take seeded steps in each kind of bucket. No reader gains a file unasked, and none vanishes unless a \
