@@ -154,7 +154,8 @@ impl<'a> Search<'a> {
         let stays = home.as_str() == self.bucket.name && !self.shares.has_denials;
         let mut shares: Vec<_> = self.shares.all.iter().collect();
         shares.retain(|share| share.covers(to) || share.key.starts_with(to));
-        shares.retain(|share| !(stays && share.gives_all(from)) && !self.gained.contains_key(&share.reader));
+        shares.retain(|share| !(stays && share.gives_all(from)));
+        shares.retain(|share| !self.gained.contains_key(&share.reader));
         let listing = permitted(listing(self.kv, self.caller, home.as_str(), from, Action::List))?;
         let Some(listing) = listing.filter(|_| !shares.is_empty()) else { return Ok(None) };
         let limit = (MAX_COMPARISONS / shares.len()).clamp(1, MAX_LIST_ENTRIES as usize) as u32;
