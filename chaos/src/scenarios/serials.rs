@@ -103,7 +103,8 @@ impl Bucket<'_> {
     async fn folder(&self) -> Result<()> {
         let files = [self.put("in/d/", 0, None).await?, self.put("in/d/x", 1, None).await?];
         let before = self.client.stat(&self.path("in/d/x")).await?.version;
-        self.client.rename_prefix(&self.path("in/d/"), &self.path("out/")).await?;
+        let renamed = self.client.rename_prefix(&self.path("in/d/"), &self.path("out/")).await?;
+        ensure!(matches!(renamed, dfs_client::RenamedPrefix::Moved(_)), "the folder has not moved");
 
         let listing = Listing { delimiter: "/".into(), start_after: "o".into(), ..Listing::all(self.name) };
         let folder = self.client.list(listing).await?.entries.remove(0);

@@ -44,6 +44,10 @@ pub struct ListParams<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq)]
+#[allow(
+    clippy::large_enum_variant,
+    reason = "most entries are files, and a box would cost each an allocation"
+)]
 pub enum Listed {
     File {
         key: String,
