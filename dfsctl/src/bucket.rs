@@ -494,10 +494,6 @@ fn long_list(buckets: &[v1::Bucket]) -> String {
     )
 }
 
-fn show(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
-    show_with(bucket, Backlog::of_cluster(bucket), None, context)
-}
-
 fn show_changed(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> {
     show_with(bucket, Backlog::of_cluster(bucket), Some(name_ended_links(bucket, context)), context)
 }
