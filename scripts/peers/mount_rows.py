@@ -131,9 +131,21 @@ def entries_for_rsync(ours: Distribute, client: Client, folder: str, work: Path)
         return (position() - before - 1) / SYNCED
 
 
-def measure(client: Client, work: Path) -> Column:
+def make_inputs(work: Path, clusters: list[Distribute]) -> None:
+    fill(work / "listed", LISTED, 100)
+    names = sorted((work / "listed").iterdir())
+    for cluster in clusters:
+        for start in range(0, LISTED, 1000):
+            cluster.dfsctl("put", *names[start : start + 1000], f"dfs://{BUCKET}/listed/")
+    fill(work / "synced", SYNCED, 4096)
+    fill(work / "small", UNPACKED, 4096)
+    long("tar", "-C", work, "-cf", work / "small.tar", "small")
+
+
+def measure(client: Client, work: Path, own: str) -> Column:
+    """Works in the new folder `own` of the bucket."""
     column: Column = {}
-    large, copy, own = new_large_file(work), work / "copy", client.name.split()[0]
+    large, copy = new_large_file(work), work / "copy"
     with client.mounted() as point:
         (point / own).mkdir()
         # The first write of a mount opens connections, and makes SeaweedFS create volumes.
@@ -230,18 +242,13 @@ def main() -> None:
         env_file = ours.start()[0].env_file
         seaweed.start()
         mount, weed = Dfsctl(ours), Weed(seaweed)
-        fill(work / "listed", LISTED, 100)
-        for start in range(0, LISTED, 1000):
-            ours.dfsctl("put", *sorted((work / "listed").iterdir())[start : start + 1000], f"dfs://{BUCKET}/listed/")
+        make_inputs(work, [ours])
         with weed.mounted() as point:
             shutil.copytree(work / "listed", point / "listed", copy_function=shutil.copyfile)
-        fill(work / "synced", SYNCED, 4096)
-        fill(work / "small", UNPACKED, 4096)
-        long("tar", "-C", work, "-cf", work / "small.tar", "small")
         columns = {}
         for client in (mount, S3fs(ours, tools, env_file), Rclone(ours, tools, env_file), weed):
             print(f"== {client.name}", file=sys.stderr)
-            columns[client.name] = measure(client, work)
+            columns[client.name] = measure(client, work, client.name.split()[0])
             # A later failure does not take these figures with it.
             print(json.dumps(columns[client.name], indent=2), file=sys.stderr)
         columns[NATIVE] = measure_native(ours, mount, work)
