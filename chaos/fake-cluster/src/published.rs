@@ -43,8 +43,7 @@ impl Shared {
         &self,
         request: Request<UnpublishRequest>,
     ) -> Result<Response<UnpublishResponse>, Status> {
-        let count = self.enter()?.metadata.unpublish(&request.into_inner());
-        Ok(Response::new(UnpublishResponse { count, ..Default::default() }))
+        Ok(Response::new(self.enter()?.metadata.unpublish(&request.into_inner())))
     }
 
     pub async fn list_publications(
@@ -74,6 +73,7 @@ impl State {
                 && info.root == request.root
         };
         if let Some(same) = self.published.iter_mut().find(is_same) {
+            same.info.standalone |= request.standalone;
             return same.append(0, &request.data, &request.blocks);
         }
         let info = PublicationInfo {
@@ -86,6 +86,7 @@ impl State {
             size: request.size,
             dag_size: request.dag_size,
             data_bytes: request.data_bytes,
+            standalone: request.standalone,
             ..Default::default()
         };
         let mut published = Published { info, ..Default::default() };
@@ -100,10 +101,10 @@ impl State {
         published.append(request.offset, &request.data, &request.blocks)
     }
 
-    /// Ends what has a root, or else what is published of a file, or in a folder.
-    pub fn unpublish(&mut self, request: &UnpublishRequest) -> u64 {
+    /// Ends what has a root, or else what is published of a file, or in a folder. A folder names the files below its path.
+    pub fn unpublish(&mut self, request: &UnpublishRequest) -> UnpublishResponse {
         let folder = format!("{}/", request.path.trim_end_matches('/'));
-        let mut count = 0;
+        let (mut count, mut folders, mut remaining) = (0, Vec::new(), Vec::new());
         for published in &mut self.published {
             let PublicationInfo { path, root, .. } = &published.info;
             let is_meant = match request.root.is_empty() {
@@ -113,9 +114,25 @@ impl State {
             if is_meant && !published.ended {
                 published.ended = true;
                 count += 1;
+                folders.extend(published.info.folder.then(|| path.clone()));
             }
         }
-        count
+        let lasting = self.published.iter().filter(|published| !published.ended);
+        let lasting: Vec<_> = lasting.map(|published| published.info.clone()).collect();
+        for file in lasting.iter().filter(|file| !file.folder) {
+            if !folders.iter().any(|folder| file.path.starts_with(folder)) {
+                continue;
+            }
+            let holder = lasting.iter().find(|other| other.folder && file.path.starts_with(&other.path));
+            match holder.or(file.standalone.then_some(file)) {
+                Some(other) => remaining.push(other.clone()),
+                None => {
+                    self.published[file.publication as usize - 1].ended = true;
+                    count += 1;
+                }
+            }
+        }
+        UnpublishResponse { count, remaining, follows_blocks: true, ..Default::default() }
     }
 
     /// Pages of five.

@@ -10,6 +10,8 @@ use futures::{StreamExt as _, stream};
 use crate::{Client, Result};
 
 const CONCURRENT_SEARCHES: usize = 16;
+/// Of the publications because of which files of an ended folder stay published.
+const MAX_REMAINING: usize = 256;
 
 /// Where some content is still published, as far as the caller may list.
 #[derive(Debug, Default)]
@@ -19,6 +21,8 @@ pub struct StillPublished {
     pub publications: Vec<v1::PublicationInfo>,
     /// The search did not cover everything.
     pub is_partial: bool,
+    /// The server is older, and has left the files of an ended folder published, except for those below a path that was named.
+    pub has_left_files: bool,
 }
 
 impl Client {
@@ -28,21 +32,56 @@ impl Client {
     pub async fn unpublish_path(&self, path: &str, below: bool) -> Result<(u64, StillPublished)> {
         let (roots, is_cut) = self.published_roots(path, below).await;
         let request = v1::UnpublishRequest { path: path.to_owned(), below, ..Default::default() };
-        let ended = self.unpublish_all(request).await?;
-        let mut still = self.still_published(roots).await;
+        let (ended, mut still) = self.unpublish_and_search(request, roots).await?;
         still.is_partial |= is_cut;
         Ok((ended, still))
     }
 
+    /// Ends the publications with this root that the caller may end. A folder takes the files along that its blocks name, unless
+    /// they were published by themselves or another folder names them. Returns how many have ended, and some of those others.
+    pub async fn unpublish_root(&self, root: &[u8]) -> Result<(u64, StillPublished)> {
+        let request = v1::UnpublishRequest { root: root.to_vec().into(), ..Default::default() };
+        self.unpublish_and_search(request, [root.to_vec()].into()).await
+    }
+
+    async fn unpublish_and_search(
+        &self,
+        request: v1::UnpublishRequest,
+        mut roots: BTreeSet<Vec<u8>>,
+    ) -> Result<(u64, StillPublished)> {
+        let (mut remaining, mut has_left_files) = (BTreeSet::new(), false);
+        let note = |done: v1::UnpublishResponse| {
+            has_left_files |= !done.follows_blocks;
+            let room = MAX_REMAINING.saturating_sub(remaining.len());
+            remaining.extend(done.remaining.iter().take(room).map(|found| found.root.to_vec()));
+        };
+        let ended = self.unpublish_each(request, note).await?;
+        // A later call may have ended what an earlier one has spared, so they are looked up again.
+        roots.append(&mut remaining);
+        Ok((ended, StillPublished { has_left_files, ..self.still_published(roots).await }))
+    }
+
     /// Repeats [`unpublish`](Self::unpublish) until nothing is left, and returns how many publications have ended.
-    pub async fn unpublish_all(&self, mut request: v1::UnpublishRequest) -> Result<u64> {
+    pub async fn unpublish_all(&self, request: v1::UnpublishRequest) -> Result<u64> {
+        self.unpublish_each(request, drop).await
+    }
+
+    async fn unpublish_each(
+        &self,
+        mut request: v1::UnpublishRequest,
+        mut note: impl FnMut(v1::UnpublishResponse),
+    ) -> Result<u64> {
         let mut ended = 0;
         loop {
-            match self.unpublish(request.clone()).await {
-                Ok(done) if done.more => (ended, request.after) = (ended + done.count, done.searched_to),
-                Ok(done) => return Ok(ended + done.count),
+            let done = match self.unpublish(request.clone()).await {
                 Err(error) if error.code == ErrorCode::NotFound => return Ok(ended),
-                Err(error) => return Err(error),
+                done => done?,
+            };
+            let more = done.more;
+            (ended, request.after) = (ended + done.count, done.searched_to);
+            note(done);
+            if !more {
+                return Ok(ended);
             }
         }
     }

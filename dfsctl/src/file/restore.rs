@@ -19,6 +19,7 @@ use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
 use super::folder_links::LinkReport;
 use super::new_readers;
 use super::not_found::explained;
+use crate::ipfs::stopped::StoppedCids;
 use crate::moment::Moment;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
@@ -108,8 +109,11 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let started = Instant::now();
     let client = context.client().await?;
     let mut selection = Selection::default();
+    let mut named = Vec::new();
     for file in &args.files {
-        collect(&client, &Address::parse(file)?, args.recursive, point, &mut selection).await?;
+        let address = Address::parse(file)?;
+        collect(&client, &address, args.recursive, point, &mut selection).await?;
+        named.push(address.path());
     }
     let Selection { mut changed, vanished, scopes, is_partial } = selection;
     changed.sort_by(|a, b| a.head.path.cmp(&b.head.path));
@@ -150,6 +154,8 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let arrivals = restored.map(copy_of).map(new_readers::of_copy).collect();
     new_readers::confirm(&client, arrivals, "restore", !args.allow_shared && !args.dry_run, context.output)
         .await?;
+    let sources = report.files.iter().map(copy_of).filter_map(|copy| Some((copy.to, copy.from_version?)));
+    let stopped = StoppedCids::find(&client, &named, &sources.collect()).await;
     let bar = Bar::follow(context.output, &progress, total);
     let to_copy: Vec<RestoredFile> = report.files.extract_if(.., |file| needs_copy(file)).collect();
     let versions = copy_all(&client, to_copy.iter().map(copy_of).collect(), &progress).await;
@@ -171,6 +177,8 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     report.failed.sort_by(|a, b| a.path.cmp(&b.path));
     let all = RestoreReport { report, newer_files, as_of: as_of.map(format::time), dry_run: args.dry_run };
     context.output.result(&all, || text(&all))?;
+    let paths = all.report.files.iter().filter_map(|file| file.path.strip_prefix("dfs:/"));
+    stopped.print(&paths.collect(), context.output);
     links.ended_lines().iter().for_each(|line| context.output.note(line));
     links.outcome(context.output)?;
     if as_of.is_none() && all.report.files.is_empty() && all.report.failed.is_empty() {

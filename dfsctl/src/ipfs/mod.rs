@@ -14,6 +14,7 @@ mod publications;
 mod publish;
 mod pubsub;
 pub(crate) mod status;
+pub(crate) mod stopped;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use dfs_client::ErrorCode;

@@ -4,6 +4,7 @@ use clap::Subcommand;
 use dfs_client::{Client, DfsError, ErrorCode, Memory, Progress};
 use dfs_types::limits::MIB;
 use dfs_types::{Clock as _, SystemClock};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use ipfs_content::Cid;
 use ipfs_content::pins::{Keeper, Pin, Pins, Record, State, fulfil, may_go_on};
 use serde_json::{Value, json};
@@ -17,6 +18,8 @@ use crate::{CliError, Context, format, table};
 
 /// Content on its way into the cluster.
 const CONTENT_BYTES: u64 = 64 * MIB;
+/// Pins whose content is looked up at once.
+const CHECKED_AT_ONCE: usize = 16;
 
 /// Keep content of IPFS in the cluster, also if nobody else has it any more
 #[derive(clap::Args, Debug)]
@@ -186,7 +189,7 @@ fn no_bucket(error: DfsError) -> CliError {
 }
 
 async fn list(client: &Client, context: &Context) -> Result<(), CliError> {
-    let records = all(client).await?;
+    let records = checked(client, all(client).await?).await?;
     let value = json!({ "pins": records.iter().map(pin_json).collect::<Vec<_>>() });
     context.output.result(&value, || {
         if records.is_empty() {
@@ -252,6 +255,13 @@ async fn all(client: &Client) -> Result<Vec<Record>, CliError> {
     })
 }
 
+/// Pins whose content has gone are shown as failed.
+async fn checked(client: &Client, records: Vec<Record>) -> Result<Vec<Record>, CliError> {
+    let Some(pins) = Pins::find(client).await? else { return Ok(records) };
+    let checks: Vec<_> = records.into_iter().map(|record| pins.checked(record)).collect();
+    Ok(stream::iter(checks).buffered(CHECKED_AT_ONCE).try_collect().await?)
+}
+
 /// The pins of this user for some content. Those that are being removed are among them.
 async fn records_of(client: &Client, cid: &Cid) -> Result<Vec<Record>, CliError> {
     Ok(all(client).await?.into_iter().filter(|record| record.pin.is_for(cid)).collect())
@@ -263,7 +273,8 @@ pub(super) async fn is_pinned(client: &Client, cids: &[Cid], paths: &[&str]) -> 
         cids.iter().any(|cid| record.pin.is_for(cid))
             || paths.iter().any(|path| is_within(path, &record.path))
     };
-    Ok(all(client).await?.iter().any(|record| record.state == State::Pinned && keeps(record)))
+    let keeping = all(client).await?.into_iter().filter(keeps).collect();
+    Ok(checked(client, keeping).await?.iter().any(|record| record.state == State::Pinned))
 }
 
 /// Notes that the content at these paths was unpublished. Pins of which it is a part must not say any more that everybody
@@ -274,6 +285,10 @@ pub(super) async fn note_unpublished(client: &Client, paths: &[String], context:
     for mut record in pins.all().await.unwrap_or_default() {
         let is_part = |path: &String| is_within(path, &record.path) || is_within(&record.path, path);
         if record.state != State::Pinned || !paths.iter().any(is_part) {
+            continue;
+        }
+        // The CID of a folder around a pin leaves the pin alone.
+        if pins.is_kept(&record).await == Ok(true) {
             continue;
         }
         (record.state, record.details) = (State::Failed, "it was unpublished".to_owned());

@@ -1,6 +1,6 @@
 //! `dfsctl ipfs publish` and `dfsctl ipfs unpublish`.
 
-use dfs_client::v1::{ListPublicationsRequest, PublicationInfo, UnpublishRequest};
+use dfs_client::v1::ListPublicationsRequest;
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Progress, StillPublished};
 use dfsctl_kit::held_revocation;
 use ipfs_content::{Cid, Profile, publish_file, publish_folder};
@@ -14,8 +14,6 @@ use crate::file::not_found::{explained, is_directory};
 use crate::progress::Bar;
 use crate::{CliError, Context, Output, format};
 
-/// Publications of a folder that are compared with another one.
-const OF_ONE_FOLDER: u32 = 16;
 /// So many other paths with the same content are printed. The rest are only counted.
 const MOST_PRINTED: usize = 20;
 
@@ -39,7 +37,7 @@ pub(crate) struct PublishArgs {
 /// Stop publishing a file or a folder
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl ipfs unpublish dfs://photos/cat.jpg        in all its versions\n  dfsctl ipfs unpublish dfs://nft/metadata/         with all files in it\n  dfsctl ipfs unpublish QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n\nThe files stay in the cluster. Copies that others have fetched stay where they are: nobody can call them back."
+    after_help = "Examples:\n  dfsctl ipfs unpublish dfs://photos/cat.jpg        in all its versions\n  dfsctl ipfs unpublish dfs://nft/metadata/         with all files in it\n  dfsctl ipfs unpublish QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\n\nA folder's CID takes along the files that it names, unless they were published by themselves or another CID names them.\nThe files stay in the cluster. Copies that others have fetched stay where they are: nobody can call them back."
 )]
 pub(crate) struct UnpublishArgs {
     /// dfs://BUCKET/KEY of a file or a folder, or a CID
@@ -103,9 +101,8 @@ pub(crate) async fn unpublish(args: UnpublishArgs, context: &Context) -> Result<
     let (name, ended, paths, still) = match content_address(&args.what) {
         Some(address) => {
             let cid = cid_of(&address?, || Gateway::new(&client)).await?;
-            let (ended, paths) = unpublish_cid(&client, &cid, context).await?;
-            let roots = digest_of(&cid).iter().map(|digest| digest.to_vec()).collect();
-            (cid.to_string(), ended, paths, client.still_published(roots).await)
+            let (ended, paths, still) = unpublish_cid(&client, &cid).await?;
+            (cid.to_string(), ended, paths, still)
         }
         None => {
             let address = Address::parse(&args.what)?;
@@ -138,7 +135,8 @@ fn print_still_published(still: &StillPublished, output: Output) {
     for found in still.publications.iter().take(MOST_PRINTED) {
         let cid = published_cid(found).as_ref().map(Cid::to_string).unwrap_or_default();
         let path = format::printable(&format!("dfs:/{}", found.path));
-        output.note(format!("{cid} is still published as {path}"));
+        let files = if found.folder { ", with the files that it names" } else { "" };
+        output.note(format!("{cid} is still published as {path}{files}"));
     }
     if still.publications.len() > MOST_PRINTED {
         output.note(format!("there are {} more such paths", still.publications.len() - MOST_PRINTED));
@@ -151,60 +149,19 @@ fn print_still_published(still: &StillPublished, output: Output) {
     }
 }
 
-/// Ends what has this CID, and says where that was. The files in a folder have publications of their own, which end too.
-async fn unpublish_cid(
-    client: &Client,
-    cid: &Cid,
-    context: &Context,
-) -> Result<(u64, Vec<String>), CliError> {
-    let digest =
+/// Ends what has this CID, and says where that was.
+async fn unpublish_cid(client: &Client, cid: &Cid) -> Result<(u64, Vec<String>, StillPublished), CliError> {
+    let root =
         digest_of(cid).ok_or_else(|| CliError::usage(format!("{cid} has a hash that nothing here has")))?;
-    let root = digest.to_vec();
-    let of_root = ListPublicationsRequest { root: root.clone().into(), ..Default::default() };
+    let of_root = ListPublicationsRequest { root: root.to_vec().into(), ..Default::default() };
     let found = client.all_publications(of_root).await?;
-    let mut ended = 0;
-    for folder in found.iter().filter(|found| found.folder) {
-        let shown = |path: &str| format::printable(&format!("dfs:/{path}"));
-        match needed_by(client, folder).await? {
-            Some(other) => {
-                let cid = published_cid(&other).as_ref().map(Cid::to_string).unwrap_or_default();
-                context.output.note(format!(
-                    "the files in {} stay published, because {} is published as {cid} too, and needs them",
-                    shown(&folder.path),
-                    shown(&other.path)
-                ));
-            }
-            None => {
-                let request =
-                    UnpublishRequest { path: folder.path.clone(), below: true, ..Default::default() };
-                ended += client.unpublish_all(request).await?;
-            }
-        }
+    let (ended, still) = client.unpublish_root(&root).await?;
+    if let Some(folder) = found.iter().find(|found| found.folder && still.has_left_files && ended > 0) {
+        let path = format::printable(&format!("dfs:/{}", folder.path));
+        let message =
+            format!("{cid} has ended, but its files are still published: the metadata servers are too old");
+        return Err(CliError::failed(message)
+            .with_hint(format!("`dfsctl ipfs unpublish {path}` ends all in that folder")));
     }
-    let request = UnpublishRequest { root: root.into(), ..Default::default() };
-    ended += client.unpublish_all(request).await?;
-    Ok((ended, found.into_iter().map(|found| found.path).collect()))
-}
-
-/// Another published folder that needs the files in this one: the same one as it was at another time, or one around it.
-async fn needed_by(client: &Client, folder: &PublicationInfo) -> Result<Option<PublicationInfo>, CliError> {
-    let mut path = format!("{}/", folder.path.trim_end_matches('/'));
-    loop {
-        // What is published of the folder itself comes before all that is in it.
-        let (prefix, limit) = (path.clone(), OF_ONE_FOLDER);
-        let request = ListPublicationsRequest { prefix, limit, ..Default::default() };
-        let found = client.list_publications(request).await?.publications;
-        let is_other = |other: &PublicationInfo| {
-            other.folder
-                && other.root != folder.root
-                && other.path.trim_end_matches('/') == path.trim_end_matches('/')
-        };
-        if let Some(other) = found.into_iter().find(is_other) {
-            return Ok(Some(other));
-        }
-        // Nothing is around the bucket.
-        let around = path[..path.len() - 1].rfind('/').filter(|slash| *slash > 0);
-        let Some(slash) = around else { return Ok(None) };
-        path.truncate(slash + 1);
-    }
+    Ok((ended, found.into_iter().map(|found| found.path).collect(), still))
 }

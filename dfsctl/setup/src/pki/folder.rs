@@ -42,6 +42,15 @@ impl Folder {
         Ok(Self { is_flat: true, ..Self::new(root, false)? })
     }
 
+    /// Also takes the recovery kit of `dfsctl serve`, which is flat.
+    pub fn of_any_kit(root: &Path, group_read: bool) -> Result<Self, CliError> {
+        let is_flat = !root.join("authority").exists() && root.join("ca.key").exists();
+        Ok(Self { is_flat, ..Self::new(root, group_read)? })
+    }
+
+    pub fn is_flat(&self) -> bool {
+        self.is_flat
+    }
     pub fn root(&self) -> &Path {
         &self.root
     }

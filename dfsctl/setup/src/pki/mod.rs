@@ -54,7 +54,7 @@ enum PkiCommand {
     /// originals and ca.key. Do not copy it to a server, and back it up.
     #[command(after_help = EXAMPLES)]
     Init(InitArgs),
-    /// Make certificates for more servers of a cluster whose authority is in DIR
+    /// Make certificates for more servers of a cluster whose authority or recovery kit is in DIR
     #[command(after_help = EXAMPLES)]
     Issue(IssueArgs),
     /// Renew the certificates of this machine's servers that are due, and reload their units
@@ -218,10 +218,15 @@ fn issue(args: IssueArgs) -> Result<Report, CliError> {
             "name a server: --metadata NAME=HOST:PORT, --chunk-server NAME=HOST or --gateway NAME=HOST",
         ));
     }
-    let folder = Folder::new(&args.servers.dir, args.servers.group_read)?;
+    let folder = Folder::of_any_kit(&args.servers.dir, args.servers.group_read)?;
     let authority = folder.authority()?.ok_or_else(|| make::no_authority(&folder))?;
     let existing = if args.renew { make::Existing::Renew } else { make::Existing::Refuse };
     if servers.iter().any(ServerName::is_metadata) {
+        if folder.is_flat() {
+            let message =
+                format!("{} has no authority/admin.key for a metadata server", folder.root().display());
+            return Err(CliError::usage(message).with_hint("add its machine with `dfsctl join`"));
+        }
         master_key::check_authority(&folder)?;
     }
     let hosts = make::HostNames { also: &args.servers.also, without: &args.without };

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use dfs_client::v1::PublicationInfo;
 use dfs_client::{Client, Progress, PutOptions, Source, Tap};
-use ipfs_content::{Profile, send_digests};
+use ipfs_content::{Profile, make_standalone, send_digests};
 use ipfs_format::{Digest, FileDigester};
 use serde_json::{Value, json};
 
@@ -29,6 +29,8 @@ pub(super) struct Job {
     pub source: Option<PathBuf>,
     pub target: Address,
     pub size: u64,
+    /// It was named itself, and not found in a folder.
+    pub is_standalone: bool,
 }
 
 /// A file that is stored and published.
@@ -53,6 +55,12 @@ impl Adder<'_> {
         let info = match self.same(&job).await {
             Some(info) => info,
             None => self.put(&job).await.map_err(|error| Failure::new(job.name(), error))?,
+        };
+        let info = match job.is_standalone {
+            true => make_standalone(self.client, info)
+                .await
+                .map_err(|error| Failure::new(job.name(), error.into()))?,
+            false => info,
         };
         self.progress.add_file();
         let value = described(&job.target, &info);

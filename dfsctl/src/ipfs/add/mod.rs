@@ -249,7 +249,10 @@ async fn published_at(client: &Client, root: &Root) -> dfs_client::Result<Vec<Pu
 fn look(path: PathBuf, target: &Address, with_hidden: bool) -> Result<(Root, Vec<Job>), CliError> {
     if path.as_os_str() == "-" {
         let target = target.join("stdin");
-        return Ok((Root::File(target.clone()), vec![Job { source: None, target, size: 0 }]));
+        return Ok((
+            Root::File(target.clone()),
+            vec![Job { source: None, target, size: 0, is_standalone: true }],
+        ));
     }
     let reading = |error| CliError::io(format_args!("reading {}", path.display()), error);
     let meta = std::fs::metadata(&path).map_err(reading)?;
@@ -261,14 +264,14 @@ fn look(path: PathBuf, target: &Address, with_hidden: bool) -> Result<(Root, Vec
         key_of(Path::new(name)).map_err(|why| CliError::usage(format!("{}: {why}", path.display())))?;
     let target = target.join(&name);
     if !meta.is_dir() {
-        let job = Job { source: Some(path), target: target.clone(), size: meta.len() };
+        let job = Job { source: Some(path), target: target.clone(), size: meta.len(), is_standalone: true };
         return Ok((Root::File(target), vec![job]));
     }
     let folder = Folder::find(&path, with_hidden)?;
     let files = folder.things.iter().filter_map(|thing| match &thing.kind {
         Kind::File { size } => {
             let source = Some(path.join(&thing.path));
-            Some(Job { source, target: target.join(&thing.path), size: *size })
+            Some(Job { source, target: target.join(&thing.path), size: *size, is_standalone: false })
         }
         Kind::Link { .. } | Kind::Empty => None,
     });

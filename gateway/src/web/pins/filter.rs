@@ -88,10 +88,13 @@ impl Filter {
     }
 
     pub fn takes(&self, record: &Record) -> bool {
+        self.states.contains(&record.state) && self.takes_in_any_state(record)
+    }
+
+    pub fn takes_in_any_state(&self, record: &Record) -> bool {
         let (pin, created) = (&record.pin, record.created_unix_ms);
         let has = |(name, value): (&String, &String)| pin.meta.get(name) == Some(value);
-        self.states.contains(&record.state)
-            && (self.cids.is_empty() || self.cids.iter().any(|cid| pin.is_for(cid)))
+        (self.cids.is_empty() || self.cids.iter().any(|cid| pin.is_for(cid)))
             && self.before.is_none_or(|before| created < before)
             && self.after.is_none_or(|after| created > after)
             && self.name.as_ref().is_none_or(|name| self.is_named(pin.name.as_deref(), name))

@@ -20,7 +20,7 @@ use axum::routing::get;
 use dfs_client::ErrorCode;
 use dfs_types::limits::{MAX_INLINE_BYTES, MIB};
 use dfs_types::{Clock as _, PrincipalId, SystemClock};
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _};
 use http::StatusCode;
 use http::request::Parts;
 use ipfs_content::pins::{Pin, Pins, Record, State as PinState};
@@ -43,6 +43,8 @@ const MOST_ORIGINS: usize = 20;
 /// Memory for making one list of pins. Half of it is for those in the answer. If more fit the question, the client sees that by
 /// their count, and asks for the rest.
 const LIST_BYTES: u64 = 4 * MIB;
+/// Pins of a list whose content is looked up at once.
+const CHECKED_AT_ONCE: usize = 16;
 /// What a text takes in memory beside its own bytes.
 const BYTES_BESIDE_TEXT: usize = 64;
 
@@ -123,10 +125,15 @@ impl Service {
 
     /// Also takes up the work on pins that nobody works on.
     async fn find(&self, pins: &Pins, filter: &Filter) -> Result<PinResults, Problem> {
-        let (delegates, mut all) = (self.delegates().await, pins.each().await?);
+        let delegates = self.delegates().await;
+        let fitting = pins.each().await?.try_filter(|record| {
+            self.work.go_on(pins, record);
+            std::future::ready(filter.takes_in_any_state(record))
+        });
+        let mut all =
+            fitting.map_ok(|record| pins.checked_root(record)).try_buffered(CHECKED_AT_ONCE).boxed();
         let (mut found, mut bytes) = (PinResults::default(), 0);
         while let Some(record) = all.try_next().await? {
-            self.work.go_on(pins, &record);
             if !filter.takes(&record) {
                 continue;
             }
@@ -143,7 +150,7 @@ impl Service {
         let pins = self.pins(head).await?;
         let record = pins.get(id(head)).await?;
         self.work.go_on(&pins, &record);
-        Ok(PinStatus::new(&record, &self.delegates().await).into_response())
+        Ok(PinStatus::new(&pins.checked(record).await?, &self.delegates().await).into_response())
     }
 
     async fn add(&self, request: Request) -> Result<Response, Problem> {

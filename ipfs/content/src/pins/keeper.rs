@@ -21,7 +21,9 @@ use ipfs_format::{
 
 use super::stored::{Place, look_at, publish_stored, publish_stored_file};
 use crate::blocks::{damaged, needed, read};
-use crate::publish::{FolderBlocks, OF_ONE_FILE, hash, list, must_be_open, send_digests, send_folder};
+use crate::publish::{
+    FolderBlocks, OF_ONE_FILE, hash, list, make_standalone, must_be_open, send_digests, send_folder,
+};
 use crate::{Blocks, DfsError, ErrorCode, Result, read_file};
 
 /// Files and blocks of one folder that are fetched at once.
@@ -69,7 +71,10 @@ impl<B: Blocks> Keeper<B> {
         }
         must_be_open(&self.client, split_path(path)?.0.as_str()).await?;
         let stored = Stored::default();
-        let kept = self.keep_all(cid, path.trim_end_matches('/'), &stored).await;
+        let kept = match self.keep_all(cid, path.trim_end_matches('/'), &stored).await {
+            Ok(kept) => make_standalone(&self.client, kept).await,
+            failed => failed,
+        };
         if kept.as_ref().is_err_and(|error| !may_go_on(error)) {
             for (path, version) in stored.into_inner().unwrap_or_else(PoisonError::into_inner) {
                 let file = FileRef::from(path).at_version(version);

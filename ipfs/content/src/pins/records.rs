@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use dfs_client::v1::list_entry::Kind;
-use dfs_client::v1::{ListPublicationsRequest, UnpublishRequest};
+use dfs_client::v1::{ListPublicationsRequest, PublicationInfo, UnpublishRequest};
 use dfs_client::{Client, Condition, FileRef, Listing, PutOptions, ReadRange};
 use dfs_types::limits::MAX_INLINE_BYTES;
 use futures::stream::BoxStream;
@@ -111,6 +111,10 @@ impl Record {
     /// Changes whenever somebody has written the pin again.
     pub fn version(&self) -> u64 {
         self.version
+    }
+
+    fn lost(self) -> Self {
+        Self { state: State::Failed, details: "content was deleted, moved or unpublished".to_owned(), ..self }
     }
 }
 
@@ -252,13 +256,52 @@ impl Pins {
         Ok(())
     }
 
-    /// Whether the content of a pin is there and published. Its owner can have deleted or unpublished it.
+    /// Whether all content of a pin is there and published. Its owner can have deleted, moved or unpublished any part. It takes a
+    /// call for each 1,000 files.
     pub async fn is_kept(&self, record: &Record) -> Result<bool> {
+        let Some(root) = self.root_of(record).await? else { return Ok(false) };
+        let mut missing = if root.folder { root.size } else { 0 };
+        let mut request = ListPublicationsRequest { prefix: root.path, ..Default::default() };
+        let mut counted = String::new();
+        while missing > 0 {
+            let page = list(&self.client, request.clone()).await?;
+            for file in page.publications {
+                // A file can be published in several profiles.
+                if !file.folder
+                    && file.current
+                    && file.stored_bytes == file.data_bytes
+                    && file.path != counted
+                {
+                    (missing, counted) = (missing.saturating_sub(file.size), file.path);
+                }
+            }
+            if page.next_page.is_empty() {
+                break;
+            }
+            request.page = page.next_page;
+        }
+        Ok(missing == 0)
+    }
+
+    /// The pin as its owner shall see it. Its note does not change when the content goes, so this asks [`Self::is_kept`].
+    pub async fn checked(&self, record: Record) -> Result<Record> {
+        let is_lost = record.state == State::Pinned && !self.is_kept(&record).await?;
+        Ok(if is_lost { record.lost() } else { record })
+    }
+
+    /// The same with one call, for long lists. It does not notice that a folder has lost only some of its files.
+    pub async fn checked_root(&self, record: Record) -> Result<Record> {
+        let is_lost = record.state == State::Pinned && self.root_of(&record).await?.is_none();
+        Ok(if is_lost { record.lost() } else { record })
+    }
+
+    /// The publication of the pinned CID at the pin's path, if that is served.
+    async fn root_of(&self, record: &Record) -> Result<Option<PublicationInfo>> {
         let root = parse_cid(&record.pin.cid).ok().and_then(|cid| digest_of(&cid)).unwrap_or_default();
         let prefix = record.path.clone();
         let request = ListPublicationsRequest { prefix, limit: OF_ONE_FILE, ..Default::default() };
         let found = list(&self.client, request).await?.publications;
-        Ok(found.iter().any(|found| {
+        Ok(found.into_iter().find(|found| {
             found.path.trim_end_matches('/') == record.path
                 && found.root[..] == root[..]
                 && found.current

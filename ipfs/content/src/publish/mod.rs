@@ -42,7 +42,8 @@ pub async fn must_be_open(client: &Client, bucket: &str) -> Result<()> {
 }
 
 /// Publishes a file as it is now, or in the version that `file` names. `progress` is called with the number of bytes that were
-/// read since it was called last. Nothing is read if this version is published already.
+/// read since it was called last. Nothing is read if this version is published already. The publication is
+/// [standalone](make_standalone).
 ///
 /// The digests are in memory until all are sent: 125 MB for 1 TB of content.
 ///
@@ -54,11 +55,29 @@ pub async fn publish_file(
     profile: Profile,
     progress: impl FnMut(u64) + Send,
 ) -> Result<PublicationInfo> {
-    let content = client.open_read(file, ReadRange::default()).await?;
+    let mut content = client.open_read(file, ReadRange::default()).await?;
     match published(client, &content.info.path, content.info.version, profile).await? {
-        Some(done) => Ok(done),
-        None => publish_content(client, content, profile, progress).await,
+        Some(done) => make_standalone(client, done).await,
+        None => {
+            let digests = read_digests(&mut content, profile, progress).await?;
+            let request = file_request(&content.info.path, content.info.version, &digests);
+            send::send(client, PublishRequest { standalone: true, ..request }, digests.data.into(), &[]).await
+        }
     }
+}
+
+/// Notes that a published file is wanted for its own sake. Otherwise it ends with the last published folder that names it.
+///
+/// # Errors
+/// As [`publish_file`].
+pub async fn make_standalone(client: &Client, file: PublicationInfo) -> Result<PublicationInfo> {
+    if file.standalone || file.folder {
+        return Ok(file);
+    }
+    let PublicationInfo { path, version, profile, root, size, dag_size, data_bytes, .. } = file;
+    let same =
+        PublishRequest { path, version, profile, root, size, dag_size, data_bytes, ..Default::default() };
+    client.publish(PublishRequest { standalone: true, ..same }).await
 }
 
 /// Publishes a version of a file whose content the caller has hashed already. If it was broken off before, it goes on.
@@ -71,7 +90,12 @@ pub async fn send_digests(
     version: u64,
     digests: FileDigests,
 ) -> Result<PublicationInfo> {
-    let request = PublishRequest {
+    let request = file_request(path, version, &digests);
+    send::send(client, request, digests.data.into(), &[]).await
+}
+
+fn file_request(path: &str, version: u64, digests: &FileDigests) -> PublishRequest {
+    PublishRequest {
         path: path.to_owned(),
         version,
         profile: digests.layout.profile().number(),
@@ -79,8 +103,7 @@ pub async fn send_digests(
         size: digests.layout.size(),
         dag_size: digests.layout.dag_size(),
         ..Default::default()
-    };
-    send::send(client, request, digests.data.into(), &[]).await
+    }
 }
 
 /// The blocks of a folder and of all folders in it.
@@ -94,8 +117,8 @@ pub struct FolderBlocks {
     pub blocks: Vec<(Digest, Vec<u8>)>,
 }
 
-/// Publishes a folder whose blocks the caller has made already. If it was broken off before, it goes on. The files in it are
-/// published by themselves.
+/// Publishes a folder whose blocks the caller has made already. If it was broken off before, it goes on. Its files must be
+/// published before, at or below `path`: the folder is served only while one of them is.
 ///
 /// # Errors
 /// As [`publish_file`].
@@ -173,6 +196,7 @@ pub(crate) async fn list(
 
 fn is_of(publication: &PublicationInfo, version: u64, profile: Profile) -> bool {
     !publication.folder
+        && !publication.deleted
         && publication.version == version
         && publication.profile == profile.number()
         && publication.stored_bytes == publication.data_bytes
