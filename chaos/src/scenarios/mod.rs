@@ -227,6 +227,7 @@ pub const SCENARIOS: &[Scenario] = &[
     readers::CONSENT,
     readers::SEEDS,
     readers::KEPT_SHARES,
+    readers::PUBLISHED,
     clones::CLONE_AS_OF,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,

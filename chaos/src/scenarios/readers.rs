@@ -53,6 +53,16 @@ pub const KEPT_SHARES: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const PUBLISHED: Scenario = Scenario {
+    name: "access-published",
+    about: "CIDs outlast moves, saves and the end of an outer folder, and end with their files. A restore and a list of pins \
+            tell the truth about them.",
+    run: |_| run("published.py", |command| command),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 /// The script starts its own cluster. Its namespaces end all servers and mounts with it.
 fn run(script: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     let interpreter = python::for_mounts(true)?;

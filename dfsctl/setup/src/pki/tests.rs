@@ -52,6 +52,22 @@ fn key(generation: u32) -> String {
     format!("{generation}:{}\n", format!("{generation:02}").repeat(32))
 }
 
+/// The kit of `dfsctl serve` has its keys at the top, and the guide's step for a bridge to IPFS found no authority in it.
+#[test]
+fn the_kit_of_serve_issues_certificates() {
+    let (cluster, kit) = (Pki::new(""), Pki(tempfile::tempdir().unwrap()));
+    for name in ["ca.key", "ca.pem", "master.key"] {
+        fs::copy(cluster.path("authority").join(name), kit.path(name)).unwrap();
+    }
+    kit.run("issue --gateway b1=b1.example").unwrap();
+    assert_eq!(
+        (kit.read("b1/ca.pem"), kit.names("b1")),
+        (cluster.read("m1/ca.pem"), vec!["b1.example".to_owned()])
+    );
+    assert_eq!(kit.run("issue --metadata m3=m3.example").unwrap_err().exit, Exit::Usage);
+    assert!(!kit.path("m3").exists() && !kit.path("b1/master.key").exists());
+}
+
 /// The folder kept the retired key, and its server ended at its next start.
 #[test]
 fn a_rotated_master_key_is_handed_out() {

@@ -182,6 +182,8 @@ mod policy_tests;
 #[cfg(test)]
 mod published_data_tests;
 #[cfg(test)]
+mod published_reach_tests;
+#[cfg(test)]
 mod published_tests;
 #[cfg(test)]
 mod quota_model;

@@ -1,0 +1,140 @@
+"""How long CIDs are served, and what dfsctl says about them. Arguments name cases."""
+
+import re
+import shlex
+import sys
+
+from audience.bucket import Bucket, cid_of
+from audience.users import Users
+from helpers import result_of, until
+from own_cluster import own_cluster
+
+# A gateway remembers for a second that a CID is published.
+GONE_SECONDS = 5
+
+
+def put(bucket, *keys):
+    return [cid_of(bucket.put("owner", key).written[key]) for key in keys]
+
+
+def is_served(users, cid):
+    return users.get(f"/ipfs/{cid}?format=raw") is not None
+
+
+def expect(users, served=(), gone=()):
+    """Those that are gone come first, so that no answer about the others is an old one."""
+    for cid in gone:
+        until(f"the end of {cid}", lambda cid=cid: not is_served(users, cid), seconds=GONE_SECONDS)
+    for cid in served:
+        assert is_served(users, cid), f"{cid} is not served"
+
+
+def an_outer_folder_spares_what_others_reach(users):
+    bucket = Bucket(users, "default")
+    inside, single, rest = put(bucket, "p/in/x", "p/y", "p/z")
+    inner = bucket.publish("owner", "p/in/").cid
+    outer = bucket.publish("owner", "p/").cid
+    assert bucket.publish("owner", "p/y").cid == single
+    said = bucket.unpublish("owner", outer).said
+    expect(users, served=[inner, inside, single], gone=[outer, rest])
+    assert f"{inner} is still published" in said and f"{single} is still published" in said, said
+    assert bucket.unpublish("owner", "p/").is_done
+    expect(users, gone=[inner, inside, single])
+
+
+def many_moved_files_end_with_their_folder(users):
+    """More than one command ends, by CID and by the folder's old path."""
+    for by_cid in (True, False):
+        bucket = Bucket(users, "default")
+        local = bucket.home / "p"
+        local.mkdir()
+        for number in range(300):
+            (local / str(number)).write_text(bucket.new_token())
+        added = users.dfsctl("owner", "--output json add", local, "--to", bucket.address("/"), code=0)
+        assert bucket.mv("owner", "p/", "q/").is_done
+        folder = result_of(added)["roots"][0]["cid"]
+        expect(users, served=[folder])
+        assert bucket.unpublish("owner", folder if by_cid else "p/").is_done
+        left = result_of(users.dfsctl("owner", "--output json publications", bucket.address("/"), code=0))
+        assert not left["publications"], f"{len(left['publications'])} are left"
+
+
+def older_cids_follow_a_move(users):
+    for kind in ["default", "versioned"]:
+        bucket, cids = Bucket(users, kind), []
+        for _ in range(2):
+            put(bucket, "p/x", "p/y")
+            cids.append(bucket.publish("owner", "p/x").cid)
+        assert bucket.mv("owner", "p/x", "p/y").is_done
+        assert bucket.save("owner", "p/y").is_done
+        expect(users, served=cids)
+        assert bucket.rm("owner", "p/y").is_done
+        expect(users, gone=cids)
+
+
+def the_listing_of_a_purged_subfolder_ends(users):
+    bucket = Bucket(users, "default")
+    put(bucket, "p/in/secret-name", "p/y")
+    outer = bucket.publish("owner", "p/").cid
+    assert "secret-name" in users.get(f"/ipfs/{outer}/in/")
+    assert bucket.purge("owner", "p/in/").is_done
+    until("the end of the listing", lambda: users.get(f"/ipfs/{outer}/in/") is None, seconds=GONE_SECONDS)
+    assert users.get(f"/ipfs/{outer}/y")
+
+
+def a_restore_says_how_cids_come_back(users):
+    for place in ["p/", "p/it's"]:
+        bucket = Bucket(users, "versioned")
+        put(bucket, "p/it's")
+        older = bucket.publish("owner", "p/it's").cid
+        cids = [older, *put(bucket, "p/it's"), bucket.publish("owner", "p/").cid]
+        assert bucket.rm("owner", "p/").is_done
+        said = bucket.restore("owner", place).said
+        expect(users, gone=cids)
+        assert all(cid in said for cid in cids), said
+        for command in re.findall("`dfsctl (ipfs publish [^`]*)`", said):
+            users.dfsctl("owner", "", *shlex.split(command), code=0)
+        expect(users, served=cids)
+
+
+def a_pin_of_purged_content_has_failed(users):
+    def states(cid):
+        pins = result_of(users.dfsctl("owner", "--output json ipfs pin ls", code=0))["pins"]
+        (pin,) = [pin for pin in pins if pin["cid"] == cid]
+        return pin["state"], re.search('"status":"([a-z]*)"', users.get(f"/pins/{pin['id']}", "owner"))[1]
+
+    bucket = Bucket(users, "default")
+    file, _ = put(bucket, "p/x", "p/y")
+    folder = bucket.publish("owner", "p/").cid
+    for cid, place, purged in [(file, "one", "one"), (folder, "all", "all/"), (folder, "all", "all/y")]:
+        users.dfsctl("owner", f"ipfs pin add {cid} --to", bucket.address(place), code=0)
+        assert states(cid) == ("pinned", "pinned")
+        assert bucket.command("owner", "rm -f --purge" + " -r" * purged.endswith("/"), purged).is_done
+        assert states(cid) == ("failed", "failed"), f"{purged}: {states(cid)}"
+    assert file not in users.get("/pins", "owner")
+
+
+CASES = {
+    case.__name__: case
+    for case in [
+        an_outer_folder_spares_what_others_reach,
+        many_moved_files_end_with_their_folder,
+        older_cids_follow_a_move,
+        the_listing_of_a_purged_subfolder_ends,
+        a_restore_says_how_cids_come_back,
+        a_pin_of_purged_content_has_failed,
+    ]
+}
+
+if __name__ == "__main__":
+    failed = False
+    with own_cluster(gateways=1):
+        users = Users()
+        for name in sys.argv[1:] or CASES:
+            try:
+                CASES[name](users)
+                print(f"  ok      {name}")
+            except AssertionError as error:
+                failed = True
+                print(f"  FAILED  {name}: {error}")
+    sys.exit(failed)
