@@ -223,6 +223,7 @@ pub const SCENARIOS: &[Scenario] = &[
     events::UPGRADE,
     folders::RESTORE,
     restore_gaps::RESTORE_GAPS,
+    restore_gaps::RESTORE_UPGRADE,
     readers::CASES,
     readers::CONSENT,
     readers::SEEDS,

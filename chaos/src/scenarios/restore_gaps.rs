@@ -1,9 +1,14 @@
 //! `dfsctl restore` where versions came by a rename, or are missing in a history.
 
+use std::path::Path;
+
 use anyhow::{Result, ensure};
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
 use super::{Context, Scenario};
+use crate::cluster::{Cluster, ClusterOptions};
+use crate::faults::needs;
+use crate::scenario::Need;
 use crate::shell::Shell;
 
 pub const RESTORE_GAPS: Scenario = Scenario {
@@ -11,6 +16,15 @@ pub const RESTORE_GAPS: Scenario = Scenario {
     about: "A version that arrives by a rename has the time of the rename. A restore names each file whose version is gone, and \
             installs no older one. Neither a restore nor emptying the trash takes a renamed file or its versions.",
     run,
+    ..Scenario::DEFAULT
+};
+
+pub const RESTORE_UPGRADE: Scenario = Scenario {
+    name: "restore-upgrade",
+    about: "Files that a former release has renamed outlast a restore and emptying the trash, before and after the feature \
+            level is raised.",
+    run: upgrade,
+    needs: &[Need::FormerPrograms],
     ..Scenario::DEFAULT
 };
 
@@ -36,11 +50,7 @@ const CASES: &[Case] = &[
     ),
     ("onto-edited", TRASH, &["a=old", "b=new", "mark", "mv @b @a", "a=later", "!b: its version", "a?old"]),
     ("onto-trash", TRASH, &["a=old", "rm @a", "b=new", "mark", "mv @b @a", "!a: it came", "a?new"]),
-    (
-        "onto-suspended",
-        VERSIONS,
-        &["bucket set $ --versioning suspended", "b=1", "mark", "mv @b @a", "!a: it came", "a?1"],
-    ),
+    ("onto-suspended", VERSIONS, &[SUSPENDED, "b=1", "mark", "mv @b @a", "!a: it came", "a?1"]),
     ("new-and-moved", TRASH, &["mark", "tmp=1", "mv @tmp @a", "+deleted a"]),
     // The first rename meets deleted names, so its versions share a number. The second one numbers them anew.
     (
@@ -73,6 +83,57 @@ const CASES: &[Case] = &[
     ("temporary", TRASH, &["a=1", "mark", "tmp=2", "mv @tmp @a", "+restored a", "a?1"]),
 ];
 
+const SUSPENDED: &str = "bucket set $ --versioning suspended";
+const EMPTY: &str = "rm -r --purge --only-deleted @";
+/// `|` ends the steps on the former servers, and then those below the newest feature level.
+const UPGRADE_CASES: &[Case] = &[
+    (
+        "reused",
+        VERSIONS,
+        &["a=1", "mark", "mv @a @b", "a=2", "rm @a", "|", "|", EMPTY, "+restored a,deleted b", "a?1"],
+    ),
+    ("moved", VERSIONS, &["a=1", "mark", "mv @a @b", "|", EMPTY, "|", EMPTY, "+restored a,deleted b", "a?1"]),
+    (
+        "kept",
+        TRASH,
+        &["a=1", "mark", "a=2", "b=3", "mv @a @b", "|", "|", "a=4", "rm @a", EMPTY, "!b: it came", "a?1"],
+    ),
+    (
+        "arrived",
+        VERSIONS,
+        &[SUSPENDED, "a=1", "mark", "mv @a @b", "b=2", "|", "!b: it came", "|", "!b: it came", "b?2"],
+    ),
+    ("written", TRASH, &["a=1", "mark", "a=2", "b=3", "|", "|", "+restored a,deleted b", "a?1"]),
+];
+
+fn upgrade(_: &Context) -> Result<()> {
+    let Some(former) = std::env::var_os(needs::FORMER_PROGRAMS) else {
+        return needs::missing("it needs the programs of a former release, which `make test-upgrade` builds");
+    };
+    let shell = Shell(Cluster::prepare(&ClusterOptions::default())?);
+    shell.0.up_with(&Path::new(&former).canonicalize()?)?;
+    if shell.json("cluster feature-level")?["feature_level"].as_u64() < Some(11) {
+        println!("  that release records no renames");
+        return Ok(());
+    }
+    let mut restores = vec![String::new(); UPGRADE_CASES.len()];
+    for phase in 0..3 {
+        match phase {
+            0 => {}
+            1 => shell.text("dev down").and_then(|_| shell.0.up_again())?,
+            _ => shell.0.raise_feature_level()?,
+        }
+        for ((name, options, steps), restore) in UPGRADE_CASES.iter().zip(&mut restores) {
+            if phase == 0 {
+                shell.text(&format!("bucket create {name} {options}"))?;
+            }
+            let steps = steps.split(|step| *step == "|").nth(phase).unwrap_or_default();
+            take_steps(&shell, name, steps, restore).map_err(|error| error.context(*name))?;
+        }
+    }
+    Ok(())
+}
+
 fn run(_: &Context) -> Result<()> {
     let shell = Shell::start()?;
     let mut results: Vec<_> = CASES.iter().map(|case| (case.0, play(&shell, case))).collect();
@@ -89,16 +150,21 @@ fn run(_: &Context) -> Result<()> {
 
 fn play(shell: &Shell, (name, options, steps): &Case) -> Result<()> {
     shell.text(&format!("bucket create {name} {options}"))?;
-    let (bucket, mut restore, mut noted) = (format!("dfs://{name}/"), String::new(), String::new());
-    for step in *steps {
+    take_steps(shell, name, steps, &mut String::new())
+}
+
+/// `restore` is the command that goes back to the mark.
+fn take_steps(shell: &Shell, name: &str, steps: &[&str], restore: &mut String) -> Result<()> {
+    let (bucket, mut noted) = (format!("dfs://{name}/"), String::new());
+    for step in steps {
         if *step == "mark" {
-            restore = format!("restore -r {bucket} --delete --as-of {}", shell.moment()?);
+            *restore = format!("restore -r {bucket} --delete --as-of {}", shell.moment()?);
         } else if let Some(words) = step.strip_prefix('!') {
-            let output = shell.run(&restore)?;
+            let output = shell.run(restore)?;
             let said = String::from_utf8_lossy(&output.stderr);
             ensure!(!output.status.success() && said.contains(words), "{}: {said}", output.status);
         } else if let Some(actions) = step.strip_prefix('+') {
-            shell.does(&restore, &actions.split(',').collect::<Vec<_>>())?;
+            shell.does(restore, &actions.split(',').collect::<Vec<_>>())?;
         } else if let Some(key) = step.strip_prefix("note ") {
             noted = shell.json(&format!("stat {bucket}{key}"))?["version"].to_string().replace('"', "");
         } else if let Some(key) = step.strip_prefix("drop ") {
