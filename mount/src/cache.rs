@@ -20,15 +20,17 @@ const MAX_ENTRIES: usize = 200_000;
 pub(crate) enum Node {
     Missing,
     File(Arc<Object>),
-    /// With its marker, if it has one.
-    Directory(Option<Arc<Object>>),
-    /// A directory from a listing, which does not show the marker.
-    Prefix,
+    /// With its marker.
+    Directory(Arc<Object>),
+    /// A directory without a marker, with its first key, relative to it. None if that lies in a folder that may not be listed.
+    Implied(Option<Arc<(String, Object)>>),
+    /// A directory from a listing, which shows only the serial of the marker, or 0.
+    Prefix(u64),
 }
 
 impl Node {
     pub fn is_directory(&self) -> bool {
-        matches!(self, Self::Directory(_) | Self::Prefix)
+        matches!(self, Self::Directory(_) | Self::Implied(_) | Self::Prefix(_))
     }
 }
 
@@ -115,7 +117,7 @@ impl NameCache {
             self.set(path, &name, Some(Node::Missing), position, now);
         }
         for (name, node) in nodes {
-            let knows_more = matches!(node, Node::Prefix)
+            let knows_more = matches!(node, Node::Prefix(_))
                 && self.get(&path::join(path, name), now).is_some_and(|old| old.node.is_directory());
             if !knows_more {
                 self.set(path, name, Some(node.clone()), position, now);
@@ -136,7 +138,8 @@ impl NameCache {
             // A directory outlasts a change inside it, unless it may have lost its last key.
             let stays = path != own_path
                 && match entry.and_then(|entry| entry.node.as_ref()) {
-                    Some(Node::Directory(Some(_))) => true,
+                    Some(Node::Directory(_)) => true,
+                    Some(Node::Implied(Some(first))) if change.key[path.len() + 1..] == first.0 => false,
                     Some(node) => node.is_directory() && !change.is_delete,
                     None => false,
                 };

@@ -1,7 +1,8 @@
 //! A bucket or a prefix as a folder, by FUSE. Files stay ordinary objects. `OVERVIEW.md` has the rules.
 //!
 //! - `mount`, `fuse`, `callers`, `interrupt`: the session with the kernel.
-//! - `fs`: the file system, which knows neither FUSE nor the network. `inodes`, `cache`, `attr`, `lineage` and `lock_table` hold its state.
+//! - `fs`: the file system, which knows neither FUSE nor the network. `inodes`, `witness`, `cache`, `attr`, `lineage` and `lock_table` hold
+//!   its state.
 //! - `spool`, `draft`, `extents`: uncommitted data on the local disk. `export` copies it out. `layout`: the chunks of a commit.
 //! - `store`: what the file system needs of a cluster. `cluster`: that, over the SDK.
 
@@ -30,6 +31,7 @@ mod store;
 mod telemetry;
 #[cfg(test)]
 mod tests;
+mod witness;
 
 pub use error::MountError;
 pub use export::{ExportedFile, export_spool};

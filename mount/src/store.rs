@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
+use dfs_client::serials;
 use serde::{Deserialize, Serialize};
 
 pub(crate) type StoreResult<T> = dfs_client::Result<T>;
@@ -25,6 +26,12 @@ pub(crate) struct Object {
     pub size: u64,
     pub updated_ms: u64,
     pub labels: Labels,
+    /// 0: unknown.
+    #[serde(default)]
+    pub serial: u64,
+    /// The position at which its key got it. A rename can keep the version.
+    #[serde(skip)]
+    pub arrived_at: u64,
 }
 
 impl Object {
@@ -33,6 +40,14 @@ impl Object {
     }
 }
 
+/// Whether a serial only stands for the file id, as those from below feature level 12 do. A new file of that name can have it too.
+pub(crate) fn is_derived(serial: u64, file_id: &[u8]) -> bool {
+    serial == serials::of_history(file_id)
+}
+
+/// Gives a new file a serial that the mount knows before the commit.
+pub(crate) type Seed = [u8; serials::SEED_BYTES];
+
 /// Marks a version as the next content of its file. From feature level 11 on it then keeps the file's type, tags and ACL.
 #[derive(Clone, Copy, Default, Debug)]
 pub(crate) struct EditMark {
@@ -40,6 +55,8 @@ pub(crate) struct EditMark {
     pub writer_id: Option<[u8; 16]>,
     /// Mode and owner stay as they are at the commit.
     pub keeps_attributes: bool,
+    /// Without one, the file keeps its serial.
+    pub seed: Option<Seed>,
 }
 
 /// The file is the next content of the name that it gets.
@@ -67,6 +84,8 @@ pub(crate) struct Committed {
     pub file_id: Vec<u8>,
     pub version: u64,
     pub position: u64,
+    /// 0: the response does not say.
+    pub serial: u64,
     /// The bucket keeps each version, so the mount must not drop this one.
     pub is_permanent: bool,
     /// The bucket is known to have versioning.
@@ -82,6 +101,7 @@ impl Committed {
             file_id: object.file_id,
             version: object.version,
             position: object.version,
+            serial: object.serial,
             is_permanent: true,
             is_versioned: false,
             labels: None,
@@ -93,6 +113,8 @@ impl Committed {
 pub(crate) struct Page {
     /// Keys with their objects, and common prefixes without.
     pub entries: Vec<(String, Option<Object>)>,
+    /// The serials of the markers that those prefixes have.
+    pub markers: BTreeMap<String, u64>,
     /// Empty at the end.
     pub cursor: String,
 }
@@ -173,7 +195,10 @@ pub(crate) struct Change {
     pub is_rename: bool,
     /// For a delete, of the file that had the key.
     pub file_id: Vec<u8>,
+    pub serial: u64,
     pub version: u64,
+    /// The path of the folder that is renamed: the old one in a delete, and else the new one. From feature level 12 on.
+    pub folder: Option<String>,
 }
 
 pub(crate) struct FeedPage {

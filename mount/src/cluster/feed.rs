@@ -78,6 +78,11 @@ fn relative(cluster: &Cluster, change: &v1::FileChange) -> Option<Change> {
         is_delete: change.kind() == v1::FileChangeKind::Delete,
         is_rename: change.cause() == v1::FileChangeCause::Rename,
         file_id: change.file_id.to_vec(),
+        serial: change.serial(),
         version: change.version,
+        folder: change
+            .renamed_folder()
+            .and_then(|prefix| prefix.strip_prefix(&cluster.prefix)?.strip_suffix('/'))
+            .map(str::to_owned),
     })
 }

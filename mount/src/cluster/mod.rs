@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use async_trait::async_trait;
 use dfs_client::{
     ChunkCache, Client, Condition, CopyOptions, DfsError, DfsPath, ErrorCode, FileId, FileRef, Listing,
-    Memory, MovedFolder, Progress, PutOptions, RenameOptions, RenamedPrefix, v1,
+    Memory, MovedFolder, Progress, PutOptions, RenameOptions, RenamedPrefix, serials, v1,
 };
 
 use self::content::ClusterContent;
@@ -72,6 +72,13 @@ impl Store for Cluster {
             ..Listing::under(self.bucket.as_str(), format!("{}{prefix}", self.prefix))
         };
         let (page, root) = (self.client.list(listing).await?, self.path(""));
+        let markers = page.entries.iter().filter_map(|entry| match &entry.kind {
+            Some(v1::list_entry::Kind::CommonPrefix(key)) if entry.marker_serial != 0 => {
+                Some((key.strip_prefix(&self.prefix)?.to_owned(), entry.marker_serial))
+            }
+            _ => None,
+        });
+        let markers = markers.collect();
         let entries = page.entries.into_iter().filter_map(|entry| match entry.kind? {
             v1::list_entry::Kind::File(info) => {
                 Some((info.path.strip_prefix(&root)?.to_owned(), Some(object_of(info))))
@@ -80,7 +87,7 @@ impl Store for Cluster {
                 Some((key.strip_prefix(&self.prefix)?.to_owned(), None))
             }
         });
-        Ok(Page { entries: entries.collect(), cursor: page.next_cursor })
+        Ok(Page { entries: entries.collect(), markers, cursor: page.next_cursor })
     }
 
     async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>> {
@@ -103,7 +110,7 @@ impl Store for Cluster {
             Mutation::Put { key, content, labels, if_version, edit } => {
                 let (path, options) =
                     (self.path(key).parse::<DfsPath>()?, put_options(labels, if_version, edit));
-                client.put_small(&path, content.clone(), &options).await.map(committed)
+                client.put_small(&path, content.clone(), &options).await.map(|done| committed(done, edit))
             }
             Mutation::Copy { from, key, labels, if_version, edit } => {
                 let metadata = Some((labels.content_type.clone(), labels.metadata.clone()));
@@ -139,7 +146,7 @@ impl Store for Cluster {
                 let Some(save) = save else {
                     return client.rename_with(&from, &to, condition, RENAME).await.map(committed_as);
                 };
-                let edit = edit_of(EditMark { writer_id: save.writer_id, keeps_attributes: false });
+                let edit = edit_of(EditMark { writer_id: save.writer_id, ..EditMark::default() });
                 let info = client.rename_as_edit(&from, &to, condition, edit, save.attributes).await?;
                 let labels =
                     Some(object_of(info.clone()).labels).filter(|labels| !labels.metadata.is_empty());
@@ -214,6 +221,7 @@ fn reference_to(object: &Object) -> StoreResult<FileRef> {
 }
 
 fn object_of(info: v1::FileInfo) -> Object {
+    let serial = info.serial();
     let labels = Labels {
         content_type: info.content_type,
         metadata: info.user_metadata.into_iter().collect(),
@@ -225,12 +233,15 @@ fn object_of(info: v1::FileInfo) -> Object {
         size: info.size,
         updated_ms: info.updated_unix_ms,
         labels,
+        serial,
+        arrived_at: info.version.max(info.arrived_position),
     }
 }
 
 fn edit_of(mark: EditMark) -> v1::Edit {
     let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
-    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, ..Default::default() }
+    let seed = mark.seed.map(Vec::from).unwrap_or_default().into();
+    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, ..Default::default() }
 }
 
 fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {
@@ -244,12 +255,13 @@ fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>)
     }
 }
 
-fn committed(done: v1::CommitUploadResponse) -> Committed {
+fn committed(done: v1::CommitUploadResponse, edit: Option<EditMark>) -> Committed {
     let position = done.position.max(done.version);
     Committed {
         file_id: done.file_id.to_vec(),
         version: done.version,
         position,
+        serial: edit.and_then(|edit| edit.seed).map_or(0, |seed| serials::of_seed(&seed)),
         is_permanent: done.own_id,
         is_versioned: done.own_id,
         labels: None,
@@ -262,6 +274,7 @@ fn committed_as(info: v1::FileInfo) -> Committed {
         file_id: info.file_id.to_vec(),
         version: info.version,
         position,
+        serial: info.serial(),
         is_permanent,
         is_versioned: is_permanent,
         labels: None,

@@ -50,6 +50,6 @@ impl Upload for ClusterUpload {
         let Self { writer, hasher, .. } = *self;
         let hash = hasher.map(|hasher| *hasher.finalize().as_bytes());
         let options = PutOptions { lease: lease.map(id_of), ..put_options(labels, Some(if_version), edit) };
-        writer.commit_in_full(hash, &options).await.map(committed)
+        writer.commit_in_full(hash, &options).await.map(|done| committed(done, edit))
     }
 }

@@ -12,7 +12,7 @@ use dfs_client::attributes::needs_new_version;
 use super::calls::Failure;
 use super::commit::{Patience, version_of};
 use super::superseded::may_be_superseded;
-use super::{FileState, FileSystem, Stat, check_not_interrupted, lock};
+use super::{FileState, FileSystem, Stat, check_not_interrupted, lock, new_seed};
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::Node;
 use crate::error::{Errno, Result};
@@ -50,12 +50,38 @@ impl FileSystem {
     }
 
     async fn refresh_open(&self, number: u64) -> bool {
-        let Ok(mut state) = self.state(number).await else { return false };
+        // It may have another name.
         let is_open = self.tree().inodes.get(number).is_ok_and(|inode| inode.opens > 0);
+        if is_open {
+            self.catch_up().await;
+        }
+        let Ok(mut state) = self.state(number).await else { return false };
         is_open && self.refresh(number, &mut state).await
     }
 
+    /// For a `chmod` that would send nothing now, and so meet no condition: the mode is the known one, or waits in a draft.
+    /// `tar` and `cp -p` make such calls while they hold a file that they have made, and those need no request.
+    async fn confirm_mode(&self, number: u64, mode: u32) -> Result<()> {
+        let sends_nothing = {
+            let state = self.state(number).await?;
+            let is_made =
+                state.writers.contains_key(&state.creator) || (state.is_temporary && state.is_new());
+            let attr = self.attr(number)?;
+            !is_made && (state.draft.is_some() || attr.mode == mode & attr.kind.mode_bits())
+        };
+        if sends_nothing && number != ROOT {
+            if !self.catch_up().await {
+                self.tree().inodes.get(number)?.is_outdated = true;
+            }
+            self.refresh_if_outdated(number).await;
+        }
+        Ok(())
+    }
+
     async fn try_setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {
+        if let Some(mode) = change.mode {
+            self.confirm_mode(number, mode).await?;
+        }
         if self.attr(number)?.kind == Kind::Directory {
             // An inode from a listing does not have its marker's attributes yet.
             self.getattr(number).await?;
@@ -67,6 +93,10 @@ impl FileSystem {
         let mut state = self.state(number).await?;
         self.recognize_commit(number, &mut state).await;
         check_not_interrupted()?;
+        // The call may have come by a name that is another file's now. The kernel then looks it up, and tries again.
+        if handle == 0 && (change.size.is_none() || state.draft.is_some()) && self.has_lost_name(number)? {
+            return Err(Errno(libc::ESTALE));
+        }
         if let Some(size) = change.size {
             if handle == 0 {
                 self.check_may_write(&self.path(number)?).await?;
@@ -129,6 +159,14 @@ impl FileSystem {
         self.stat(&mut self.tree(), number)
     }
 
+    fn has_lost_name(&self, number: u64) -> Result<bool> {
+        let mut tree = self.tree();
+        let is_attached = tree.inodes.is_attached(number);
+        let inode = tree.inodes.get(number)?;
+        let is_renamed = !is_attached && inode.opens == 0 && inode.may_be_replaced();
+        Ok(!inode.is_removed && (inode.gone_at.is_some() || is_renamed))
+    }
+
     /// Whether stored owners are shown and can be changed. A user who is not root would be locked out of those of others.
     pub(super) fn has_owners(&self) -> bool {
         self.options.allow_other || self.owner.0 == 0
@@ -167,10 +205,11 @@ impl FileSystem {
         }
         let is_directory = new.kind == Kind::Directory;
         let (key, mut object, attributes) = if is_directory {
-            let is_moved = self.tree().inodes.get(number)?.moved_at.is_some();
-            match self.resolve(path).await?.node {
+            let seen = self.resolve(path).await?;
+            self.directory(number).await?;
+            match seen.node {
                 // The mtime that a directory shows need not be the stored one.
-                Node::Directory(Some(marker)) if !is_moved && marker.size == 0 => {
+                Node::Directory(marker) if marker.size == 0 => {
                     let stored = Attr { mtime_ns: Attr::of_marker(&marker, &self.options).mtime_ns, ..old };
                     (path::prefix(path), marker, new.changes_from(&stored))
                 }
@@ -212,11 +251,7 @@ impl FileSystem {
         state.replace_metadata(&object);
         let mut tree = self.tree();
         tree.inodes.get(number)?.position = position;
-        tree.record(
-            path,
-            if is_directory { Node::Directory(Some(object)) } else { Node::File(object) },
-            position,
-        );
+        tree.record(path, if is_directory { Node::Directory(object) } else { Node::File(object) }, position);
         // Another client may have changed the other attributes.
         if !state.is_new() {
             tree.cache.doubt(path, Instant::now());
@@ -266,31 +301,35 @@ impl FileSystem {
     }
 
     async fn relabel_directory(&self, number: u64, path: &str, attr: Attr) -> Result<()> {
-        if self.tree().inodes.get(number)?.moved_at.is_some() {
-            return Err(Errno(libc::ESTALE));
-        }
-        let labels = match self.resolve(path).await?.node {
-            Node::Directory(Some(marker)) => {
+        // The new marker has no condition.
+        self.catch_up().await;
+        let seen = self.resolve(path).await?;
+        self.directory(number).await?;
+        let (labels, seed) = match seen.node {
+            Node::Directory(marker) => {
                 // An object with content whose key ends with a slash is not ours to replace.
                 if marker.size > 0 {
                     return Err(Errno(libc::EPERM));
                 }
-                attr.label(&marker.labels)
+                (attr.label(&marker.labels), None)
             }
             Node::Missing | Node::File(_) if self.tree().inodes.dirty_below(path).is_empty() => {
                 return Err(Errno(libc::ESTALE));
             }
-            _ => attr.label(&Labels::default()),
+            _ => (attr.label(&Labels::default()), Some(new_seed())),
         };
         let (key, content) = (path::prefix(path), Bytes::new());
-        let put =
-            Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None, edit: None };
+        let edit = Some(EditMark { seed, ..EditMark::default() });
+        let put = Mutation::Put { key: &key, content: &content, labels: &labels, if_version: None, edit };
         let outcome = self.mutate(put).await?.map_err(|failure| failure.error);
         let mut tree = self.tree();
-        let committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;
+        let mut committed = outcome.inspect_err(|_| tree.cache.doubt(path, Instant::now()))?;
         let inode = tree.inodes.get(number)?;
+        if seed.is_none() {
+            committed.serial = inode.serial;
+        }
         (inode.version, inode.position) = (committed.version, committed.position);
-        tree.record(path, Node::Directory(Some(version_of(&committed, 0, &labels))), committed.position);
+        tree.record(path, Node::Directory(version_of(&committed, 0, &labels)), committed.position);
         Ok(())
     }
 }

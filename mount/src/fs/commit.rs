@@ -192,9 +192,12 @@ impl FileSystem {
         &self,
         number: u64,
         state: &mut FileState,
-        (committed, content): Published,
+        (mut committed, content): Published,
     ) -> Result<()> {
         let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
+        if committed.serial == 0 && journal.if_version != 0 && !state.has_source_labels {
+            committed.serial = self.tree().inodes.get(number)?.serial;
+        }
         let (key, object) = (journal.key.clone(), version_of(&committed, journal.size, &journal.labels));
         let is_interim = state.only_writer() != 0 && !committed.is_permanent;
         let replaced = state.base.replace(Arc::clone(&object));
@@ -202,8 +205,9 @@ impl FileSystem {
             self.drop_version(replaced, Some(key.clone()));
         }
         state.interim = is_interim.then_some(state.writer);
-        (state.is_versioned, state.stored_attr) = (committed.is_versioned, None);
-        if std::mem::take(&mut state.has_source_labels) {
+        (state.is_versioned, state.stored_attr, state.seed) = (committed.is_versioned, None, None);
+        let is_copy = std::mem::take(&mut state.has_source_labels);
+        if is_copy {
             state.made_at = None;
         }
         // Its first writer may take long. A later one finds an ordinary file.
@@ -212,17 +216,21 @@ impl FileSystem {
         {
             let mut tree = self.tree();
             let inode = tree.inodes.get(number)?;
-            (inode.file_id, inode.version, inode.position) =
-                (committed.file_id, committed.version, committed.position);
+            (inode.file_id, inode.serial) = (committed.file_id, committed.serial);
+            (inode.version, inode.position) = (committed.version, committed.position);
             // The commit has overtaken a rename.
             inode.is_relocated = false;
-            let is_outdated = inode.is_outdated;
-            if inode.path != key {
+            // The feed has shown this commit, which has begun a new serial, before its response came.
+            let is_echoed = inode.gone_at.take_if(|at| *at == committed.version).is_some();
+            let (is_outdated, has_moved) = (inode.is_outdated, inode.path != key);
+            if (is_echoed && is_copy) || (has_moved && tree.inodes.is_attached(number)) {
                 tree.inodes.rename(number, &key, committed.position);
+            } else if has_moved {
+                tree.inodes.displace(number, &key, committed.position);
             }
             tree.record(&key, Node::File(object), committed.position);
-            // The commit may have inherited what another client has changed.
-            if is_outdated {
+            // The commit may have inherited what another client has changed, and a new inode needs the serial.
+            if is_outdated || committed.serial == 0 {
                 tree.cache.doubt(&key, Instant::now());
             }
         }
@@ -241,5 +249,7 @@ pub(super) fn version_of(committed: &Committed, size: u64, labels: &Labels) -> A
         size,
         updated_ms: (now_ns() / 1_000_000) as u64,
         labels: labels.clone(),
+        serial: committed.serial,
+        arrived_at: committed.position,
     })
 }

@@ -8,7 +8,7 @@ use dfs_client::{DfsError, ErrorCode};
 use metrics::counter;
 
 use super::{FileState, FileSystem};
-use crate::attr::Attr;
+use crate::attr::{Attr, Kind};
 use crate::error::of_spool;
 use crate::store::{Object, StoreResult};
 use crate::telemetry::CONFLICTS;
@@ -26,29 +26,62 @@ impl FileSystem {
         if self.relocate(number, state) {
             return Ok(());
         }
-        let draft = state.draft.as_mut().expect("only drafts are committed");
-        let key = draft.journal.key.clone();
+        let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
+        let (key, is_empty) = (journal.key.clone(), journal.size == 0);
         // Unknown for the edit of an earlier mount.
-        let expected = match draft.journal.if_version {
+        let expected = match journal.if_version {
             0 => Some(Arc::default()),
             version => state.base.clone().filter(|base| base.version == version),
         };
         if let Some(expected) = expected {
             let current = self.patiently(|| self.store.stat(&key)).await?;
-            if let Some(current) = current.filter(|current| self.is_only_touched(&expected, current)) {
-                draft.retarget(&key, current.version).map_err(of_spool)?;
-                if let Ok(inode) = self.tree().inodes.get(number) {
-                    (inode.file_id, inode.version) = (current.file_id.clone(), current.version);
-                }
-                (state.base, state.interim) = (Some(Arc::new(current)), None);
-                return Ok(());
+            let current = current.filter(|current| self.is_same_file(number, current));
+            if let Some(current) = current.as_ref().filter(|current| self.is_only_touched(&expected, current))
+            {
+                return self.rebase(number, state, Arc::new(current.clone()));
             }
-            if expected.size == 0 && draft.journal.size == 0 {
+            if expected.size == 0 && is_empty {
+                if let Some(current) = current {
+                    self.adopt_racer(number, &current);
+                }
                 self.stale(number, &key);
                 return Err(needless());
             }
         }
         self.divert(number, state, "another writer has changed the file")
+    }
+
+    /// Whether a version is one of the inode's file. Two programs that create a name at the same time open one file on a disk. So
+    /// until its first commit an inode counts the file of a racing creator as its own, if that would have let it in.
+    pub(super) fn is_same_file(&self, number: u64, object: &Object) -> bool {
+        self.tree().inodes.get(number).is_ok_and(|inode| {
+            let (own, theirs) = (inode.attr, Attr::of_file(object, &self.options));
+            let may_read = theirs.uid == own.uid
+                || theirs.mode & 0o004 != 0
+                || (theirs.gid == own.gid && theirs.mode & 0o040 != 0);
+            if inode.is_unborn() { theirs.kind == Kind::File && may_read } else { inode.owns(object) }
+        })
+    }
+
+    /// An inode that was only created becomes one of the file that has won. It gets the content at its first lock.
+    pub(super) fn adopt_racer(&self, number: u64, winner: &Object) {
+        if let Some(inode) = self.tree().inodes.get(number).ok().filter(|inode| inode.is_unborn()) {
+            (inode.file_id, inode.serial) = (winner.file_id.clone(), winner.serial);
+            inode.position = winner.arrived_at;
+        }
+    }
+
+    /// The commit of the draft replaces this version instead.
+    pub(super) fn rebase(&self, number: u64, state: &mut FileState, current: Arc<Object>) -> StoreResult<()> {
+        let draft = state.draft.as_mut().expect("only drafts are rebased");
+        let key = draft.journal.key.clone();
+        draft.retarget(&key, current.version).map_err(of_spool)?;
+        self.adopt_racer(number, &current);
+        if let Ok(inode) = self.tree().inodes.get(number) {
+            inode.stand_for(&current);
+        }
+        (state.base, state.interim) = (Some(current), None);
+        Ok(())
     }
 
     /// The draft was written under a lease that is revoked, so another mount may hold the lock that guarded it.
@@ -78,15 +111,19 @@ impl FileSystem {
         beside.unwrap_or_else(|| conflict_key(path::split(key).1))
     }
 
-    /// The inode follows its draft to a conflict key, so that later writes go to the copy too.
+    /// The inode follows its draft to a conflict key, so that later writes go to the copy too. The copy is another file, so its
+    /// name gets another inode.
     pub(super) fn follow_copy(&self, number: u64, state: &mut FileState, key: &str, copy: &str) {
         counter!(CONFLICTS).increment(1);
-        state.interim = None;
+        (state.interim, state.seed) = (None, None);
         state.writers.values_mut().for_each(|writer| writer.has_lost = true);
         let mut tree = self.tree();
-        tree.inodes.rename(number, copy, 0);
-        if let Some(inode) = tree.inodes.get(number).ok().filter(|inode| inode.opens > 0) {
-            inode.copied_from.get_or_insert_with(|| key.to_owned());
+        tree.inodes.displace(number, copy, 0);
+        if let Ok(inode) = tree.inodes.get(number) {
+            (inode.serial, inode.gone_at) = (0, None);
+            if inode.opens > 0 {
+                inode.copied_from.get_or_insert_with(|| key.to_owned());
+            }
         }
         tree.cache.doubt(key, Instant::now());
         tree.touch_parent(copy);
@@ -94,7 +131,7 @@ impl FileSystem {
     }
 
     /// Whether a commit over `current` destroys no more than one over `expected`. An empty version 0 stands for a free name.
-    fn is_only_touched(&self, expected: &Object, current: &Object) -> bool {
+    pub(super) fn is_only_touched(&self, expected: &Object, current: &Object) -> bool {
         let attr = |object| Attr::of_file(object, &self.options);
         current.version != expected.version
             && current.size == expected.size

@@ -13,7 +13,7 @@ use super::calls::take_effect;
 use super::commit::Patience;
 use super::edits::labels_by_name;
 use super::{FileState, FileSystem};
-use crate::attr::{MAX_TARGET_BYTES, now_ns};
+use crate::attr::now_ns;
 use crate::draft::{Draft, Record, Target};
 use crate::error::{Errno, Result, of_spool};
 use crate::path;
@@ -34,14 +34,6 @@ impl FileSystem {
         };
         counter!(READ_BYTES).increment(bytes.len() as u64);
         Ok(bytes)
-    }
-
-    pub async fn readlink(&self, number: u64) -> Result<Bytes> {
-        match self.read_once(number, 0, MAX_TARGET_BYTES).await {
-            // The kernel looks the name up again, and must then get the new link.
-            Err(Errno(libc::ESTALE)) => Err(self.stale(number, &self.path(number)?)),
-            target => target,
-        }
     }
 
     pub async fn write(&self, number: u64, handle: u64, offset: u64, data: &[u8]) -> Result<()> {
@@ -100,7 +92,7 @@ impl FileSystem {
         let Some(source) = self.state(from).await?.base.clone() else { return Ok(()) };
         let mut state = self.state(to).await?;
         let attr = self.attr(to)?;
-        if state.is_new() && attr.size == 0 {
+        if state.is_new() && state.creator == handle && attr.size == 0 {
             self.change(to, &mut state, handle, |draft| draft.relabel(attr.label(&source.labels)))?;
             state.has_source_labels = true;
         }
@@ -189,7 +181,7 @@ impl FileSystem {
         Ok(bytes)
     }
 
-    async fn read_once(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
+    pub(super) async fn read_once(&self, number: u64, offset: u64, length: u64) -> Result<Bytes> {
         let mut state = self.state(number).await?;
         if state.is_partial {
             return Err(Errno(libc::ESTALE));

@@ -39,12 +39,18 @@ impl FileState {
 impl FileSystem {
     /// For the commit of the draft. None: its labels replace those of the file.
     pub(super) fn edit_mark(&self, state: &FileState) -> Option<EditMark> {
-        let journal = &state.draft.as_ref().filter(|_| !state.has_source_labels)?.journal;
+        // A free name has no labels to keep.
+        let journal = &state.draft.as_ref()?.journal;
+        if state.has_source_labels && journal.if_version != 0 {
+            return None;
+        }
+        // After a commit with an unknown outcome, a file with this seed's serial may exist under another name.
+        let seed = state.seed.filter(|_| journal.if_version == 0 && !state.is_in_doubt);
         let sent =
             Attr::of_file(&Object { labels: journal.labels.clone(), ..Object::default() }, &self.options);
         let keeps_attributes =
             state.base().is_some_and(|base| Attr::of_file(base, &self.options).has_access_of(&sent));
-        Some(EditMark { writer_id: self.writer_id(state.only_writer()), keeps_attributes })
+        Some(EditMark { writer_id: self.writer_id(state.only_writer()), keeps_attributes, seed })
     }
 
     /// A call by path has the handle 0.

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 use super::{FileState, FileSystem, Tree, within};
 use crate::attr::{Kind, now_ns};
 use crate::path;
-use crate::store::{Change, StoreResult};
+use crate::store::{Change, StoreResult, is_derived};
+use crate::witness::WitnessStatus;
 
 /// After that the caller asks for the name itself.
 const CATCH_UP_LIMIT: Duration = Duration::from_secs(5);
@@ -22,12 +23,8 @@ impl FileSystem {
         for command in changes[known..].chunk_by(|one, other| one.position == other.position) {
             self.follow_renames(&mut tree, command);
             for change in command {
-                if let Some(inode) =
-                    tree.inodes.at(&change.key).and_then(|number| tree.inodes.get(number).ok())
-                    && (change.is_delete || change.version != inode.version)
-                {
-                    inode.changed_at = change.position;
-                }
+                self.note_files(&mut tree, change);
+                self.note_witnesses(&mut tree, change, None);
                 for path in tree.cache.apply(change, now, time_ns) {
                     let Some(number) = tree.inodes.at(&path) else { continue };
                     let Ok(inode) = tree.inodes.get(number) else { continue };
@@ -51,12 +48,17 @@ impl FileSystem {
     /// The feed begins anew at this cursor, which after a restore of the cluster is lower than those before.
     pub fn restart_feed(&self, cursor: u64) {
         let mut tree = self.tree();
+        let is_restored = cursor < tree.feed_cursor;
         (tree.cache.position, tree.feed_cursor) = (cursor, cursor);
+        tree.inodes.gaps += 1;
         tree.cache.clear();
         for number in tree.inodes.below("") {
             if let Ok(inode) = tree.inodes.get(number) {
                 (inode.changed_at, inode.seen_at) = (cursor, 0);
                 inode.is_outdated = inode.attr.kind != Kind::Directory;
+                if let Some(witness) = inode.witness.as_mut().filter(|_| is_restored) {
+                    witness.seen_at = 0;
+                }
             }
         }
     }
@@ -79,22 +81,32 @@ impl FileSystem {
             Ok(())
         };
         let is_live = self.tree().cache.is_live();
-        is_live && within(CATCH_UP_LIMIT.min(self.options.timeout), read).await.is_ok()
+        let is_read = is_live && within(CATCH_UP_LIMIT.min(self.options.timeout), read).await.is_ok();
+        self.tree().inodes.gaps += u64::from(!is_read);
+        is_read
+    }
+
+    /// For a key that was read, and that came at this position: what has happened to its directory before is known afterwards.
+    pub(super) async fn catch_up_to(&self, position: u64) {
+        let cursor = self.tree().feed_cursor;
+        if position > cursor {
+            self.catch_up().await;
+        }
     }
 
     /// Brings the state of an inode to the path and the version that a rename has given it. Returns whether there was one.
     pub(super) fn relocate(&self, number: u64, state: &mut FileState) -> bool {
-        let (key, file_id, version) = {
+        let (key, file_id, serial, version) = {
             let mut tree = self.tree();
             let Ok(inode) = tree.inodes.get(number) else { return false };
             if !std::mem::take(&mut inode.is_relocated) {
                 return false;
             }
-            (inode.path.clone(), inode.file_id.clone(), inode.version)
+            (inode.path.clone(), inode.file_id.clone(), inode.serial, inode.version)
         };
         let old_version = state.base.as_ref().map(|base| base.version);
-        if let Some(base) = state.base.as_mut().map(Arc::make_mut) {
-            (base.file_id, base.version) = (file_id, version);
+        if let Some(base) = state.base.as_mut().filter(|base| base.version != version).map(Arc::make_mut) {
+            (base.file_id, base.serial, base.version) = (file_id, serial, version);
         }
         // An upload is bound to its key.
         (state.stream, state.interim) = (None, None);
@@ -127,60 +139,103 @@ impl FileSystem {
         }
     }
 
+    /// What a change does to the files that have its key and have not followed it.
+    fn note_files(&self, tree: &mut Tree, change: &Change) {
+        if tree.is_own_move(change) {
+            return;
+        }
+        for number in tree.inodes.all_at(&change.key) {
+            let is_dirty = tree.inodes.dirty.contains_key(&number);
+            let Ok(inode) = tree.inodes.get(number) else { continue };
+            if change.is_delete || change.version != inode.version {
+                inode.changed_at = change.position;
+            }
+            let is_news = inode.position.max(inode.version) < change.position;
+            let is_own = inode.is_file(change.serial, &change.file_id);
+            let is_edit = is_own && !change.is_delete && !change.is_rename;
+            if !is_news || is_edit || inode.attr.kind == Kind::Directory || inode.is_unborn() {
+                continue;
+            }
+            // An open of a file that lives on under another name may be under way. Its lock must not become a local one.
+            if !(is_own && change.is_delete && change.is_rename) || is_dirty || inode.opens > 0 {
+                inode.gone_at.get_or_insert(change.position);
+            }
+            if tree.inodes.is_attached(number) {
+                tree.inodes.detach(number);
+                self.invalidate(tree, &change.key);
+            }
+        }
+    }
+
+    /// `to`: the new key, if the change is the first half of a rename.
+    fn note_witnesses(&self, tree: &mut Tree, change: &Change, to: Option<&str>) {
+        let gaps = tree.inodes.gaps;
+        for (number, prefix_bytes) in tree.inodes.witnessed_by(&change.key) {
+            let (prefix, key) = change.key.split_at(prefix_bytes);
+            let (path, renamed_to) = (&prefix[..prefix_bytes - 1], to.and_then(|to| to.strip_prefix(prefix)));
+            let witness = tree.inodes.get(number).ok().and_then(|inode| inode.witness.as_mut());
+            let Some(witness) = witness.filter(|witness| witness.key == key) else { continue };
+            if (change.is_rename && tree.moves.covers(path)) || (to.is_some() && renamed_to.is_none()) {
+                continue;
+            }
+            witness.note(change, renamed_to, gaps);
+            if key.is_empty() && witness.status == WitnessStatus::Removed {
+                self.invalidate(tree, path);
+            }
+        }
+    }
+
     /// A rename lists the old keys and the new ones in the same order. One that leaves the mount has only the old ones.
     fn follow_renames(&self, tree: &mut Tree, command: &[Change]) {
         let (old, new): (Vec<_>, Vec<_>) =
             command.iter().filter(|change| change.is_rename).partition(|change| change.is_delete);
-        let (Some(first), Some(last)) = (old.first(), old.last()) else { return };
+        let Some(first) = old.first() else { return };
         let new = if new.len() == old.len() { new } else { Vec::new() };
-        follow_displaced(tree, &old, &new);
-        // This mount's own rename of a folder moves all of its inodes when the response comes. In pages, only the feed
-        // tells the new versions, and how far a move has come that fails.
-        let is_own = tree.moves.covers(&first.key);
-        if is_own && !tree.moves.is_paged(&first.key) {
-            return;
-        }
         for (from, to) in old.iter().zip(&new) {
-            let Some(number) = tree.inodes.at(&from.key) else { continue };
-            let is_dirty = tree.inodes.dirty.contains_key(&number);
-            let Ok(inode) = tree.inodes.get(number) else { continue };
-            let is_news = inode.position.max(inode.version) < from.position;
-            if inode.attr.kind == Kind::File
-                && inode.version != 0
-                && inode.file_id == from.file_id
-                && is_news
-                && (is_dirty || inode.opens > 0)
-            {
-                // A version that another writer had replaced stays behind, so that its edit is a conflict.
-                if !inode.may_be_replaced() {
-                    (inode.file_id, inode.version) = (to.file_id.clone(), to.version);
+            self.note_witnesses(tree, from, Some(&to.key));
+            for number in tree.inodes.all_at(&from.key) {
+                let is_dirty = tree.inodes.dirty.contains_key(&number);
+                let is_left_to_response = tree.is_own_move(from) && tree.inodes.is_attached(number);
+                let Ok(inode) = tree.inodes.get(number) else { continue };
+                if inode.attr.kind == Kind::File
+                    && inode.is_file(from.serial, &from.file_id)
+                    && inode.position.max(inode.version) < from.position
+                    && (is_dirty || inode.opens > 0)
+                    && !is_left_to_response
+                {
+                    // A version that another writer had replaced stays behind, so that its edit is a conflict.
+                    if !inode.may_be_replaced() {
+                        inode.version = to.version;
+                    }
+                    (inode.file_id, inode.serial) = (to.file_id.clone(), to.serial);
+                    self.follow_file(tree, number, &to.key, to.position);
                 }
-                self.follow_file(tree, number, &to.key, to.position);
             }
         }
-        // Only a folder's rename moves several keys or a marker. The deepest folder that has them all has surely moved.
-        let shared = first.key.bytes().zip(last.key.bytes()).take_while(|(one, other)| one == other).count();
-        let end = first.key.as_bytes()[..shared].iter().rposition(|byte| *byte == b'/');
-        if let Some(end) = end.filter(|_| !is_own && (old.len() > 1 || first.key.ends_with('/'))) {
-            let (from, rest) = first.key.split_at(end);
-            let to = new.first().and_then(|to| to.key.strip_suffix(rest));
-            self.follow_folder(tree, from, to, first.position);
+        if let Some(from) = renamed_folder(first) {
+            self.follow_folder(tree, from, new.first().and_then(|to| renamed_folder(to)), first.position);
         }
     }
 
+    /// Its directories die. The files that no key stands for follow it: new ones, and deleted ones that will leave a conflict copy.
     fn follow_folder(&self, tree: &mut Tree, from: &str, to: Option<&str>, position: u64) {
-        for number in tree.inodes.at(from).into_iter().chain(tree.inodes.below(from)) {
-            // A directory comes before what is in it. One that has stayed is a later one with that name.
-            let has_lost_directory =
-                tree.inodes.path(number).is_some_and(|path| tree.inodes.at(path::split(path).0).is_none());
-            let is_dirty = tree.inodes.dirty.contains_key(&number);
+        let mut numbers = tree.inodes.displaced_below(from);
+        // This mount's own rename moves the others when the response comes.
+        if !tree.moves.covers(from) {
+            numbers.extend(tree.inodes.at(from).into_iter().chain(tree.inodes.below(from)));
+        }
+        for number in numbers {
+            let (is_dirty, is_attached) =
+                (tree.inodes.dirty.contains_key(&number), tree.inodes.is_attached(number));
             let Ok(inode) = tree.inodes.get(number) else { continue };
-            if inode.attr.kind == Kind::Directory && inode.position.max(inode.version) < position {
-                inode.moved_at = Some(Instant::now());
-                tree.inodes.detach(number);
-            } else if let Some(to) = to.filter(|_| {
-                has_lost_directory && is_dirty && inode.version == 0 && inode.position <= position
-            }) {
+            let is_new = is_dirty && inode.is_unborn();
+            let is_deleted = inode.gone_at.is_some() && (is_dirty || inode.opens > 0);
+            if inode.attr.kind == Kind::Directory {
+                let seen_at = inode.witness.as_ref().map_or(0, |witness| witness.seen_at);
+                if is_attached && inode.position.max(inode.version).max(seen_at) < position {
+                    self.end_directory(tree, number);
+                }
+            } else if let Some(to) = to.filter(|_| (is_new || is_deleted) && inode.position <= position) {
                 let path = format!("{to}{}", &inode.path[from.len()..]);
                 self.follow_file(tree, number, &path, position);
             }
@@ -191,23 +246,27 @@ impl FileSystem {
         let Ok(inode) = tree.inodes.get(number) else { return };
         (inode.is_relocated, inode.moved_at) = (true, Some(Instant::now()));
         let from = inode.path.clone();
-        self.invalidate(tree, &from);
-        tree.inodes.rename(number, to, position);
+        if tree.inodes.is_attached(number) {
+            self.invalidate(tree, &from);
+            tree.inodes.rename(number, to, position);
+        } else {
+            tree.inodes.displace(number, to, position);
+        }
     }
 }
 
-/// An open file that another client has rewritten keeps its content, but must have the new name when it is locked.
-fn follow_displaced(tree: &mut Tree, old: &[&Change], new: &[&Change]) {
-    for number in tree.inodes.displaced() {
-        let Ok(inode) = tree.inodes.get(number) else { continue };
-        let is_own = |(from, _): &(&&Change, &&Change)| {
-            from.key == inode.path
-                && from.file_id == inode.file_id
-                && inode.position.max(inode.version) < from.position
-        };
-        if let Some((_, to)) = old.iter().zip(new).find(is_own) {
-            (inode.path, inode.file_id, inode.position) = (to.key.clone(), to.file_id.clone(), to.position);
-            inode.moved_at = Some(Instant::now());
-        }
+impl Tree {
+    /// This mount's own rename of a folder moves all of its inodes when the response comes. In pages, only the feed tells the new
+    /// versions, and how far a move has come that fails.
+    fn is_own_move(&self, change: &Change) -> bool {
+        change.is_rename && self.moves.covers(&change.key) && !self.moves.is_paged(&change.key)
     }
+}
+
+/// Below feature level 12 only its marker names the folder, which is the first key that moves.
+fn renamed_folder(first: &Change) -> Option<&str> {
+    first
+        .folder
+        .as_deref()
+        .or(first.key.strip_suffix('/').filter(|_| is_derived(first.serial, &first.file_id)))
 }

@@ -14,7 +14,7 @@ use crate::attr::Attr;
 
 use crate::draft::Draft;
 use crate::error::{Errno, Result};
-use crate::store::{Content, Object, StoreResult};
+use crate::store::{Content, Object, Seed, StoreResult};
 
 #[derive(Default)]
 pub(crate) struct FileState {
@@ -48,6 +48,8 @@ pub(crate) struct FileState {
     pub(super) is_versioned: bool,
     /// For a file that this mount has made, the time of that or of its last commit.
     pub(super) made_at: Option<Instant>,
+    /// Of a new file, until its first commit.
+    pub(super) seed: Option<Seed>,
     /// The handle that has made it.
     pub(super) creator: u64,
     /// Its name and mode are those of a temporary file of rsync.
@@ -125,8 +127,8 @@ impl FileSystem {
             self.check_writable()?;
             self.lease_for(number)?;
             self.check_may_write(&path).await?;
-            self.notice_rename(number).await;
         }
+        self.notice_rename(number).await;
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
         let first_try = self.first_try(number, thread)?;
@@ -149,8 +151,14 @@ impl FileSystem {
         if writes && has_lost_name {
             return Err(Errno(libc::ESTALE));
         }
-        if state.draft.is_none() && !is_removed {
+        if is_removed {
+            // It has no name to compare.
+        } else if state.draft.is_none() {
             self.pin_current(number, &mut state, thread, first_try).await?;
+        } else if has_lost_name && first_try.is_none() {
+            return Err(self.repeat_open(thread, path, number, None));
+        } else if access == Access::Truncate {
+            self.renew_truncation(number, &mut state).await?;
         }
         let handle = self.new_handle(writes);
         if access == Access::Truncate {

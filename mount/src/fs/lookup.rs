@@ -39,32 +39,38 @@ impl FileSystem {
 
     async fn find(&self, parent: u64, name: &str) -> Result<Stat> {
         loop {
-            let path = self.child(parent, name)?;
+            let path = self.child(parent, name).await?;
             let seen = self.resolve_current(&path).await?;
-            // The feed may have told that the directory has moved.
-            self.child(parent, name)?;
-            let mut tree = self.tree();
-            // Otherwise the parent has moved meanwhile.
-            if tree.inodes.get(parent)?.path == path::split(&path).0 {
-                let number = tree.inodes.observe(&path, &seen, &self.options).ok_or(Errno(libc::ENOENT))?;
+            let known = self.tree().inodes.at(&path).filter(|_| seen.node.is_directory());
+            // A dead directory leaves its name to a new inode.
+            if let Some(known) = known
+                && let Err(errno) = self.directory(known).await
+                && ![libc::ESTALE, libc::ENOENT].contains(&errno.0)
+            {
+                return Err(errno);
+            }
+            // The name may be one of another folder, or this mount has moved the parent meanwhile.
+            if self.child(parent, name).await? == path {
+                let mut tree = self.tree();
+                let number = tree.observe(&path, &seen, &self.options).ok_or(Errno(libc::ENOENT))?;
                 return self.entry(&mut tree, number);
             }
         }
     }
 
     pub async fn getattr(&self, number: u64) -> Result<Stat> {
-        let (path, is_directory) = {
-            let mut tree = self.tree();
-            let inode = tree.inodes.get(number)?;
-            (inode.path.clone(), inode.attr.kind == Kind::Directory && !inode.is_removed)
-        };
+        let is_directory = self
+            .tree()
+            .inodes
+            .get(number)
+            .map(|inode| inode.attr.kind == Kind::Directory && !inode.is_removed)?;
         if !is_directory {
             self.refresh_if_outdated(number).await;
         } else if number != ROOT {
+            let path = self.directory(number).await?;
             let seen = self.resolve(&path).await?;
-            let mut tree = self.tree();
-            if seen.node.is_directory() && tree.inodes.at(&path) == Some(number) {
-                tree.inodes.observe(&path, &seen, &self.options);
+            if self.directory(number).await? == path && seen.node.is_directory() {
+                self.tree().observe(&path, &seen, &self.options);
             }
         }
         self.stat(&mut self.tree(), number)
@@ -96,13 +102,13 @@ impl FileSystem {
         let snapshot = match known {
             Some(snapshot) => snapshot,
             None => {
-                let snapshot = Arc::new(self.snapshot(&self.path(number)?).await?);
+                let snapshot = Arc::new(self.snapshot(&self.directory(number).await?).await?);
                 lock(&self.listings).insert(handle, Arc::clone(&snapshot));
                 snapshot
             }
         };
+        let directory = self.directory(number).await?;
         let (mut tree, now, mut entries) = (self.tree(), Instant::now(), Vec::new());
-        let directory = tree.inodes.get(number)?.path.clone();
         let own = self.stat(&mut tree, number)?;
         for (place, (name, listed)) in snapshot.names.iter().enumerate().skip(index) {
             if entries.len() >= most {
@@ -111,10 +117,16 @@ impl FileSystem {
             let path = path::join(&directory, name);
             let cached = tree.cache.get(&path, now);
             let seen = cached.as_ref().unwrap_or(listed);
-            let Some(child) = tree.inodes.observe(&path, seen, &self.options) else { continue };
+            let Some(child) = tree.observe(&path, seen, &self.options) else { continue };
             let is_recent = cached.is_some() || snapshot.at.elapsed() < Duration::from_secs(1);
-            let is_fresh = is_recent && !matches!(seen.node, Node::Prefix);
-            let stat = Stat { is_fresh, ..self.entry(&mut tree, child)? };
+            let stat = self.entry(&mut tree, child)?;
+            let gaps = tree.inodes.gaps;
+            let inode = tree.inodes.get(child)?;
+            // The kernel must look a directory up before it uses it, unless its witness needs no check.
+            let is_watched = inode.witness.as_ref().is_none_or(|witness| witness.is_watched(gaps));
+            let is_fresh = is_recent && is_watched && !matches!(seen.node, Node::Prefix(_));
+            inode.named_at.take_if(|_| !is_fresh);
+            let stat = Stat { is_fresh, ..stat };
             entries.push(DirEntry { next: place + 1, name: name.clone(), stat });
         }
         Ok((own, entries))
@@ -138,9 +150,9 @@ impl FileSystem {
     pub(super) async fn resolve(&self, path: &str) -> Result<Sighting> {
         let cached = self.tree().cache.get(path, Instant::now());
         let is_enough = |seen: &Sighting| match seen.node {
-            Node::Prefix => false,
+            Node::Prefix(_) => false,
             Node::Missing => !self.options.strict,
-            Node::File(_) | Node::Directory(_) => true,
+            Node::File(_) | Node::Directory(_) | Node::Implied(_) => true,
         };
         match cached.filter(is_enough) {
             Some(seen) => Ok(seen),
@@ -154,9 +166,14 @@ impl FileSystem {
         let (file, mut inside) =
             tokio::try_join!(self.patiently(|| self.store.stat(path)), self.first_keys(&prefix, 1))?;
         let node = match inside.pop() {
-            Some((key, object)) => Node::Directory(object.filter(|_| key == prefix).map(Arc::new)),
+            Some((key, Some(marker))) if key == prefix => Node::Directory(Arc::new(marker)),
+            Some((key, Some(first))) => {
+                Node::Implied(Some(Arc::new((key[prefix.len()..].to_owned(), first))))
+            }
+            Some((subfolder, None)) => Node::Implied(self.first_key(path, subfolder).await?.map(Arc::new)),
             None => file.map_or(Node::Missing, |object| Node::File(Arc::new(object))),
         };
+        self.catch_up_to(arrival_of(&node)).await;
         Ok(self.tree().cache.learn(path, Sighting { node, position }, Instant::now()))
     }
 
@@ -166,10 +183,26 @@ impl FileSystem {
         prefix: &str,
         count: usize,
     ) -> StoreResult<Vec<(String, Option<Object>)>> {
+        let mut entries = self.at_least(prefix, count, count as u32).await?;
+        entries.truncate(count);
+        Ok(entries)
+    }
+
+    /// The first page under a prefix that has any entries.
+    pub(super) async fn first_page(&self, prefix: &str) -> StoreResult<Vec<(String, Option<Object>)>> {
+        self.at_least(prefix, 1, 0).await
+    }
+
+    async fn at_least(
+        &self,
+        prefix: &str,
+        count: usize,
+        first_limit: u32,
+    ) -> StoreResult<Vec<(String, Option<Object>)>> {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         while self.fits(prefix) && entries.len() < count {
             // A page without entries has only met deleted keys, and there may be many more.
-            let limit = if cursor.is_empty() { count as u32 } else { 0 };
+            let limit = if cursor.is_empty() { first_limit } else { 0 };
             let page = self.patiently(|| self.store.list(prefix, &cursor, limit)).await?;
             entries.extend(page.entries);
             cursor = page.cursor;
@@ -177,7 +210,6 @@ impl FileSystem {
                 break;
             }
         }
-        entries.truncate(count);
         Ok(entries)
     }
 
@@ -206,7 +238,8 @@ impl FileSystem {
                 let Some(rest) = key.strip_prefix(&prefix).filter(|rest| !rest.is_empty()) else { continue };
                 let name = rest.strip_suffix('/').unwrap_or(rest);
                 // A directory comes after the file of its name, and replaces it.
-                let node = object.map_or(Node::Prefix, |object| Node::File(Arc::new(object)));
+                let folder = || Node::Prefix(page.markers.get(&key).copied().unwrap_or(0));
+                let node = object.map_or_else(folder, |object| Node::File(Arc::new(object)));
                 if !path::is_name(name) || nodes.insert(name.to_owned(), node).is_some() {
                     counter!(HIDDEN_KEYS).increment(1);
                 }
@@ -216,7 +249,20 @@ impl FileSystem {
                 break;
             }
         }
+        if !directory.is_empty() {
+            self.catch_up_to(nodes.values().map(arrival_of).max().unwrap_or(0)).await;
+        }
         self.tree().cache.learn_listing(directory, &nodes, position, Instant::now());
         Ok(nodes.into_iter().map(|(name, node)| (name, Sighting { node, position })).collect())
+    }
+}
+
+/// Since which position a name has been what it is, at the latest.
+fn arrival_of(node: &Node) -> u64 {
+    match node {
+        Node::Missing => 0,
+        Node::File(object) | Node::Directory(object) => object.arrived_at,
+        Node::Implied(Some(first)) => first.1.arrived_at,
+        Node::Implied(None) | Node::Prefix(_) => u64::MAX,
     }
 }

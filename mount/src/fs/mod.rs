@@ -9,6 +9,7 @@ mod checkpoints;
 mod commit;
 mod conflicts;
 mod content;
+mod directories;
 mod drops;
 mod edits;
 mod feed;
@@ -22,6 +23,7 @@ mod names;
 mod rename;
 mod rename_folder;
 mod retry;
+mod revalidation;
 mod rights;
 mod send;
 mod sqlite;
@@ -46,6 +48,7 @@ pub(crate) use self::calls::{Ending, finish_interrupted, run_until};
 pub(crate) use self::files::{Access, FileState};
 pub(crate) use self::locks::RENEWAL_INTERVAL;
 pub(crate) use self::names::NewNode;
+pub(crate) use self::revalidation::TTL;
 use crate::attr::{Attr, Kind, now_ns};
 use crate::cache::{NameCache, Node, Sighting};
 use crate::error::{Errno, Result, is_transient};
@@ -53,7 +56,7 @@ use crate::inodes::Inodes;
 use crate::options::MountOptions;
 use crate::path;
 use crate::spool::Spool;
-use crate::store::{Store, StoreResult, Usage};
+use crate::store::{Seed, Store, StoreResult, Usage};
 
 const BACKOFF: Backoff = Backoff::from_millis(50, 1000);
 /// Chunks that are read from the spool at once, before they count in the memory of transfers.
@@ -83,6 +86,8 @@ struct Tree {
     cache: NameCache,
     moves: moves::Moves,
     locks: locks::Locks,
+    /// The paths that this mount is deleting or renaming.
+    removals: Vec<String>,
     /// Since when inodes may have attributes that wait for a rename. Each counts as a lookup.
     unsent: BTreeMap<u64, Instant>,
     /// The changes up to here are applied.
@@ -114,6 +119,8 @@ pub(crate) struct FileSystem {
     lease_changes: tokio::sync::Mutex<()>,
     /// When the last read of the feed that a call has waited for began.
     caught_up: tokio::sync::Mutex<Option<Instant>>,
+    /// Until when the optional reads of the feed have used up their share of the time.
+    reads_paid_until: Mutex<Instant>,
     /// By handle.
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread and path.
@@ -157,6 +164,7 @@ impl FileSystem {
                 cache: NameCache::default(),
                 moves: moves::Moves::default(),
                 locks: locks::Locks::default(),
+                removals: Vec::new(),
                 unsent: BTreeMap::new(),
                 feed_cursor: 0,
             }),
@@ -164,6 +172,7 @@ impl FileSystem {
             locks_changed: Notify::new(),
             lease_changes: tokio::sync::Mutex::default(),
             caught_up: tokio::sync::Mutex::default(),
+            reads_paid_until: Mutex::new(Instant::now()),
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
             pending_links: Mutex::default(),
@@ -229,21 +238,6 @@ impl FileSystem {
         Ok(self.tree().inodes.get(number)?.path.clone())
     }
 
-    fn child(&self, parent: u64, name: &str) -> Result<String> {
-        let path = {
-            let mut tree = self.tree();
-            let directory = tree.inodes.get(parent)?;
-            if directory.moved_at.is_some() {
-                return Err(Errno(libc::ESTALE));
-            }
-            path::join(&directory.path, name)
-        };
-        if name.len() > path::MAX_NAME_BYTES || !self.fits(&path) {
-            return Err(Errno(libc::ENAMETOOLONG));
-        }
-        if path::is_name(name) { Ok(path) } else { Err(Errno(libc::EINVAL)) }
-    }
-
     fn fits(&self, key: &str) -> bool {
         self.key_prefix.len() + key.len() <= MAX_KEY_BYTES
     }
@@ -276,14 +270,15 @@ impl FileSystem {
             uid: shown(self.options.uid, attr.uid).unwrap_or(self.owner.0),
             gid: shown(self.options.gid, attr.gid).unwrap_or(self.owner.1),
             // For a directory, 1 tells `find` that its subdirectories are not counted.
-            links: u32::from(!inode.is_removed),
+            links: u32::from(!inode.is_removed && (inode.gone_at.is_none() || inode.opens == 0)),
             is_fresh: true,
         })
     }
 
     /// For a response that the kernel counts as a lookup.
     fn entry(&self, tree: &mut Tree, number: u64) -> Result<Stat> {
-        tree.inodes.get(number)?.lookups += 1;
+        let inode = tree.inodes.get(number)?;
+        (inode.lookups, inode.named_at) = (inode.lookups + 1, Some(Instant::now()));
         self.stat(tree, number)
     }
 
@@ -318,6 +313,10 @@ impl FileSystem {
 
 async fn within<T>(limit: Duration, call: impl Future<Output = StoreResult<T>>) -> StoreResult<T> {
     tokio::time::timeout(limit, call).await.unwrap_or_else(|_| Err(timed_out()))
+}
+
+fn new_seed() -> Seed {
+    OsEntropy.array()
 }
 
 fn timed_out() -> DfsError {

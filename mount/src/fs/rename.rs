@@ -42,7 +42,7 @@ impl FileSystem {
         to: (u64, &str),
         replaces: bool,
     ) -> Result<()> {
-        let (from, to) = (self.child(from.0, from.1)?, self.new_child(to.0, to.1).await?);
+        let (from, to) = (self.child(from.0, from.1).await?, self.new_child(to.0, to.1).await?);
         let target = self.tree().inodes.at(&to);
         if from == to || target == Some(number) {
             return Ok(());
@@ -60,8 +60,8 @@ impl FileSystem {
         let mut replaced = target.zip(replaced);
         self.commit(number, &mut state, Patience::Caller).await?;
         if self.path(number)? != from {
-            // After `ESTALE` the kernel would try again, and rename the file of the writer who has won.
-            return Err(Errno(libc::EIO));
+            // The kernel tries again, and renames what has the name now, as on a disk. The writers' `close` reports the loss.
+            return Err(Errno(libc::ESTALE));
         }
         if let Some((target, state)) = &mut replaced {
             self.hold(*target, state).await;
@@ -71,6 +71,7 @@ impl FileSystem {
             self.send_attributes(number, &mut state).await?;
         }
         let known = replaced.as_ref().and_then(|(_, state)| state.base.as_ref()).map_or(0, |old| old.version);
+        let (removal, _replacement) = (self.begin_removal(&from), self.begin_removal(&to));
         let (committed, base, attributes) = loop {
             let base = state.base.clone().ok_or(Errno(libc::ENOENT))?;
             let attributes = self.unsent_attributes(number, &state)?;
@@ -82,6 +83,9 @@ impl FileSystem {
             }
         };
         state.stored_attr = None;
+        // It may have followed another client's rename.
+        let replaced = replaced.filter(|(target, _)| self.tree().inodes.path(*target) == Some(&to));
+        let target = replaced.as_ref().map(|(target, _)| *target);
         self.follow_names(&[(from.as_str(), Some(number)), (to.as_str(), target)])?;
         if let Some((target, mut state)) = replaced {
             self.remove(target, &mut state);
@@ -100,7 +104,8 @@ impl FileSystem {
         }
         self.moved(number, &mut state, object).await?;
         drop(state);
-        self.left(&from).await;
+        self.left(removal).await;
+        self.replace_witness(&to).await;
         Ok(())
     }
 
@@ -155,11 +160,7 @@ impl FileSystem {
 
     /// The inode's content is that of `object` now.
     pub(super) async fn moved(&self, number: u64, state: &mut FileState, object: Arc<Object>) -> Result<()> {
-        {
-            let mut tree = self.tree();
-            let inode = tree.inodes.get(number)?;
-            (inode.file_id, inode.version) = (object.file_id.clone(), object.version);
-        }
+        self.tree().inodes.get(number)?.stand_for(&object);
         let is_same = state.base.as_ref().is_some_and(|base| base.is(&object));
         (state.base, state.interim) = (Some(object), None);
         if is_same {

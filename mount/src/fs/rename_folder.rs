@@ -24,12 +24,10 @@ impl FileSystem {
         self.send_all_attributes().await;
         // Open files follow other clients' renames by their paths, which are about to change.
         self.catch_up().await;
+        // After `ESTALE` the kernel looks the name up, which another folder may have now, and tries again.
+        self.check_below(&self.directory(number).await?).await?;
         let guard = self.begin_move(number, to).await?;
-        if self.tree().inodes.get(number)?.moved_at.is_some() {
-            // Another folder may have its name now. The kernel looks it up, and tries again.
-            return Err(Errno(libc::ESTALE));
-        }
-        let (from, to) = (self.path(number)?, self.new_child(to.0, to.1).await?);
+        let (from, to) = (self.directory(number).await?, self.new_child(to.0, to.1).await?);
         if from == to {
             return Ok(());
         }
@@ -37,7 +35,7 @@ impl FileSystem {
             Node::Missing => self.end_pending_links(&to).await?,
             _ if !replaces => return Err(Errno(libc::EEXIST)),
             Node::File(_) => return Err(Errno(libc::ENOTDIR)),
-            Node::Directory(_) | Node::Prefix => {}
+            Node::Directory(_) | Node::Implied(_) | Node::Prefix(_) => {}
         }
         if !self.tree().inodes.dirty_below(&to).is_empty() {
             return Err(Errno(libc::ENOTEMPTY));
@@ -52,7 +50,10 @@ impl FileSystem {
         let open_files = self.open_and_current(&from).await?;
         // A lookup of a file that has moved already takes its inode out of the tree.
         let mut known = self.tree().inodes.below(&from);
-        let position = self.move_keys(&guard, &from, &to).await?;
+        let (removal, _replacement) = (self.begin_removal(&from), self.begin_removal(&to));
+        // The witnesses have not followed the feed meanwhile, and some of them may have moved.
+        let position =
+            self.move_keys(&guard, &from, &to).await.inspect_err(|_| self.tree().inodes.gaps += 1)?;
         if let Err(errno) = self.follow_names(&[(from.as_str(), Some(number)), (to.as_str(), None)]) {
             self.end_links(&from).await;
             return Err(errno);
@@ -60,17 +61,15 @@ impl FileSystem {
         {
             let mut tree = self.tree();
             if let Some(target) = tree.inodes.at(&to) {
-                tree.inodes.get(target)?.is_removed = true;
+                tree.inodes.remove(target);
             }
             let is_paged = tree.moves.is_paged(&from);
             known.retain(|inside| is_paged && !tree.inodes.is_attached(*inside));
             known.extend(tree.inodes.below(&from));
             for inside in known {
-                let Some(inode) =
-                    tree.inodes.get(inside).ok().filter(|inode| path::is_within(&inode.path, &from))
-                else {
-                    continue;
-                };
+                let is_inside =
+                    tree.inodes.live_path(inside).is_some_and(|path| path::is_within(path, &from));
+                let Some(inode) = tree.inodes.get(inside).ok().filter(|_| is_inside) else { continue };
                 let path = format!("{to}{}", &inode.path[from.len()..]);
                 inode.is_relocated = inode.opens > 0;
                 // The feed may not have told yet that another writer has replaced it.
@@ -81,7 +80,8 @@ impl FileSystem {
             }
             tree.inodes.rename(number, &to, position);
             tree.record(&from, Node::Missing, position);
-            tree.record(&to, Node::Prefix, position);
+            let serial = tree.inodes.get(number)?.serial;
+            tree.record(&to, Node::Prefix(serial), position);
             // What another client has written behind the cursor stays.
             if is_paged {
                 tree.cache.doubt(&from, Instant::now());
@@ -109,12 +109,14 @@ impl FileSystem {
                 continue;
             }
             if let Ok(inode) = self.tree().inodes.get(file) {
-                (inode.file_id, inode.version, inode.is_relocated) = (there.file_id, there.version, true);
+                inode.stand_for(&there);
+                inode.is_relocated = true;
             }
             self.relocate(file, &mut state);
         }
         self.end_links(&from).await;
-        self.left(&from).await;
+        self.left(removal).await;
+        self.replace_witness(&to).await;
         Ok(())
     }
 
@@ -156,6 +158,7 @@ impl FileSystem {
         let is_refused = matches!(error.code, ErrorCode::NotFound | ErrorCode::AlreadyExists);
         let has_moved = if is_refused && is_repeated { self.has_moved(from, to).await } else { Ok(false) };
         if has_moved == Ok(true) {
+            self.catch_up().await;
             return Ok(self.tree().cache.position);
         }
         if is_repeated || is_transient(&error) {

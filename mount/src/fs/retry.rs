@@ -45,9 +45,12 @@ impl FileSystem {
             let shown = Object { size: journal.size, labels: journal.labels.clone(), ..Object::default() };
             let attr = Attr { kind: Kind::File, ..Attr::of_file(&shown, &self.options) };
             let attr = Attr { ctime_ns: attr.mtime_ns, ..attr };
-            let number = self.tree().inodes.insert(&journal.key, attr, None, 0);
+            let base = journal.base.as_ref().filter(|base| base.version == journal.if_version);
+            let number =
+                self.tree().inodes.insert(&journal.key, attr, base.map_or(0, |base| base.serial), None, 0);
             if let Ok(inode) = self.tree().inodes.get(number) {
-                inode.version = journal.if_version;
+                (inode.version, inode.file_id) =
+                    (journal.if_version, base.map(|base| base.file_id.clone()).unwrap_or_default());
             }
             let backlog = Backlog {
                 spool_bytes: draft.cost,

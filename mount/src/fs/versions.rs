@@ -2,21 +2,26 @@
 //!
 //! An `open` that finds another version gives `ESTALE`, because the kernel has checked the old mode and holds the old size. The
 //! kernel then looks the name up and repeats the open, but only once. So a repeated open never fails for a new version.
+//!
+//! An open inode never becomes another file. A closed one does only where the kernel will not get another inode: in a repeated
+//! open, and behind a bind mount of a file, which has no name to look up.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::{FileState, FileSystem, lock, within};
-use crate::attr::{Attr, Kind};
+use bytes::Bytes;
+
+use super::{FileState, FileSystem, TTL, lock, within};
+use crate::attr::{Attr, Kind, MAX_TARGET_BYTES};
 use crate::cache::Node;
 use crate::error::{Errno, Result, is_transient};
 use crate::lineage;
-use crate::store::{Content, Object};
+use crate::store::{Content, Object, StoreResult, is_derived};
 
 /// A lookup comes between the two opens, and can be slow.
 const REOPEN_WITHIN: Duration = Duration::from_secs(10);
-/// The kernel keeps an entry for a second.
-const OLD_NAME_LASTS: Duration = Duration::from_secs(2);
+/// The kernel has dropped an entry by then.
+const OLD_NAME_LASTS: Duration = TTL.saturating_mul(2);
 /// In an outage, `fstat` gives what is known.
 const REFRESH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -25,7 +30,7 @@ pub(super) type PinnedVersion = (Arc<Object>, Arc<dyn Content>);
 /// An open that got `ESTALE`.
 pub(super) struct StaleOpen {
     number: u64,
-    /// None: the inode had moved.
+    /// None: the inode had lost the name.
     found: Option<PinnedVersion>,
     at: Instant,
 }
@@ -79,14 +84,16 @@ impl FileSystem {
         let first_try = lock(&self.stale_opens)
             .remove(&(thread, path.clone()))
             .filter(|open| open.at.elapsed() < REOPEN_WITHIN);
+        self.end_repetition(thread);
         if first_try.is_none() && moved_at.is_some_and(|at| at.elapsed() < OLD_NAME_LASTS) {
-            return Err(self.repeat_open(
-                thread,
-                path,
-                StaleOpen { number, found: None, at: Instant::now() },
-            ));
+            return Err(self.repeat_open(thread, path, number, None));
         }
         Ok(first_try)
+    }
+
+    /// The next open of this thread repeats none. All callers of another PID namespace are the thread 0.
+    pub fn end_repetition(&self, thread: u32) {
+        lock(&self.stale_opens).retain(|(other, _), _| thread == 0 || *other != thread);
     }
 
     pub(super) async fn pin_current(
@@ -107,50 +114,138 @@ impl FileSystem {
             (state.base, state.pin) = (Some(object), Some(content));
             return Ok(());
         }
-        let Some((object, content)) = self.patiently(|| self.store.open(&path)).await? else {
+        let found = self.open_path(&path, Some(&base)).await?;
+        self.relocate(number, state);
+        let (moved_to, old) = (self.path(number)?, self.attr(number)?);
+        if moved_to != path {
+            return Err(self.repeat_open(thread, moved_to, number, None));
+        }
+        let Some(found) = found else {
             let stale = self.stale(number, &path);
             return Err(if is_repeated { Errno(libc::ENOENT) } else { stale });
         };
-        let found = (Arc::new(object), content);
-        // A bind mount of a file has no name to look up, and would never get another inode.
-        // All callers of another PID namespace are the thread 0, so the first try may have been that of another.
+        if is_repeated && self.rebind(number, state, &found, position)? {
+            // The kernel has checked the mode of the other file.
+            let new = self.attr(number)?;
+            let is_as_open = new.has_access_of(&Attr { mode: new.mode | old.mode, ..old });
+            return if is_as_open { Ok(()) } else { Err(Errno(libc::ESTALE)) };
+        }
+        // The first try of the thread 0 may have been that of another caller.
         let is_bound = is_same_inode && thread != 0 && state.writers.is_empty();
         let is_updated = self.update(number, state, &found, position, is_bound)?;
-        if found.0.is(&base) || (is_repeated && (is_updated || state.pin.is_some())) {
+        let mut tree = self.tree();
+        let inode = tree.inodes.get(number)?;
+        if (is_updated && found.0.is(&base)) || (is_repeated && (is_updated || inode.opens > 0)) {
             return Ok(());
         }
         if !is_updated {
-            let mut tree = self.tree();
+            // Behind a bind mount the kernel then asks for the attributes again, before it repeats the open.
+            inode.has_stale_pages |= inode.opens == 0;
             tree.inodes.detach(number);
             tree.record(&path, Node::File(Arc::clone(&found.0)), position.max(found.0.version));
         }
-        Err(self.repeat_open(thread, path, StaleOpen { number, found: Some(found), at: Instant::now() }))
+        drop(tree);
+        Err(self.repeat_open(thread, path, number, Some(found)))
     }
 
-    fn repeat_open(&self, thread: u32, path: String, open: StaleOpen) -> Errno {
+    /// Pins what a path has now. Unless that is `known`, the feed is read as far as is needed to tell whose version it is.
+    pub(super) async fn open_path(
+        &self,
+        path: &str,
+        known: Option<&Object>,
+    ) -> StoreResult<Option<PinnedVersion>> {
+        let found = self.patiently(|| self.store.open(path)).await?;
+        let is_known = |object: &Object| {
+            known.is_some_and(|known| {
+                object.is(known)
+                    || (object.serial == known.serial && !is_derived(object.serial, &object.file_id))
+            })
+        };
+        if let Some((object, _)) = found.as_ref().filter(|(object, _)| !is_known(object)) {
+            self.catch_up_to(object.arrived_at).await;
+        }
+        Ok(found.map(|(object, content)| (Arc::new(object), content)))
+    }
+
+    /// A link has no `open` that would compare versions, so each reading asks for its name.
+    pub async fn readlink(&self, number: u64, thread: u32) -> Result<Bytes> {
+        let (path, version, is_removed) = self
+            .tree()
+            .inodes
+            .get(number)
+            .map(|inode| (inode.path.clone(), inode.version, inode.is_removed))?;
+        let is_current = is_removed
+            || self.patiently(|| self.store.stat(&path)).await?.is_some_and(|link| link.version == version);
+        if is_current {
+            match self.read_once(number, 0, MAX_TARGET_BYTES).await {
+                Err(Errno(libc::ESTALE)) => {}
+                target => return target,
+            }
+        }
+        let stale = self.stale(number, &path);
+        let is_repeated = lock(&self.stale_opens).iter().any(|((other, key), open)| {
+            *other == thread
+                && (thread != 0 || *key == path)
+                && open.number != number
+                && open.at.elapsed() < TTL
+        });
+        if !is_repeated {
+            // The kernel looks the name up again, and gets the new link.
+            return Err(self.repeat_open(thread, path, number, None));
+        }
+        let (link, content) = self.open_path(&path, None).await?.ok_or(Errno(libc::ENOENT))?;
+        if Attr::of_file(&link, &self.options).kind != Kind::Symlink {
+            return Err(stale);
+        }
+        Ok(self.patiently(|| content.read(0, link.size)).await?)
+    }
+
+    pub(super) fn repeat_open(
+        &self,
+        thread: u32,
+        path: String,
+        number: u64,
+        found: Option<PinnedVersion>,
+    ) -> Errno {
         let mut stale_opens = lock(&self.stale_opens);
         stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
-        stale_opens.insert((thread, path), open);
+        stale_opens.insert((thread, path), StaleOpen { number, found, at: Instant::now() });
         Errno(libc::ESTALE)
     }
 
-    /// For a write by name to a file with a draft, which has no version to compare. If another client has renamed the file, its
-    /// draft will follow, and what is written under the old name must not.
+    /// For `O_TRUNC` on a draft that is an earlier truncation. This one comes after all that was committed since.
+    pub(super) async fn renew_truncation(&self, number: u64, state: &mut FileState) -> Result<()> {
+        let is_empty =
+            state.draft.as_ref().is_some_and(|draft| draft.journal.size == 0 && !draft.journal.is_closed());
+        if !is_empty || !self.tree().inodes.get(number)?.may_be_replaced() {
+            return Ok(());
+        }
+        let (path, attr) = (self.path(number)?, self.attr(number)?);
+        let current = self.patiently(|| self.store.stat(&path)).await?.filter(|current| {
+            self.is_same_file(number, current) && Attr::of_file(current, &self.options).has_access_of(&attr)
+        });
+        current.map_or(Ok(()), |current| Ok(self.rebase(number, state, Arc::new(current))?))
+    }
+
+    /// For a call by name on a file with a draft, which has no version to compare. If another client has renamed, deleted or
+    /// replaced the file, the name must not lead to its draft.
     pub(super) async fn notice_rename(&self, number: u64) {
         let is_dirty = self.tree().inodes.dirty.contains_key(&number);
         if !is_dirty || self.catch_up().await {
             return;
         }
-        let committed = self
+        let Some(path) = self
             .tree()
             .inodes
             .get(number)
             .ok()
             .filter(|inode| inode.version != 0)
-            .map(|inode| inode.path.clone());
-        if let Some(path) = committed
-            && matches!(within(REFRESH_LIMIT, self.store.stat(&path)).await, Ok(None))
-        {
+            .map(|inode| inode.path.clone())
+        else {
+            return;
+        };
+        let current = within(REFRESH_LIMIT, self.store.stat(&path)).await;
+        if current.is_ok_and(|current| current.is_none_or(|current| !self.is_same_file(number, &current))) {
             self.stale(number, &path);
         }
     }
@@ -160,7 +255,7 @@ impl FileSystem {
         let state = {
             let mut tree = self.tree();
             let is_attached = tree.inodes.is_attached(number);
-            // The feed does not reach a detached inode, which a bind mount can still hold.
+            // No lookup reaches a detached inode, which a bind mount can still hold.
             let outdated = tree
                 .inodes
                 .get(number)
@@ -176,7 +271,9 @@ impl FileSystem {
 
     /// Returns whether the inode has what its path has now.
     pub(super) async fn refresh(&self, number: u64, state: &mut FileState) -> bool {
-        let (path, position) = {
+        let is_reopened =
+            lock(&self.stale_opens).values().any(|open| open.number == number && open.at.elapsed() < TTL);
+        let (path, position, is_bound) = {
             let mut tree = self.tree();
             let position = tree.cache.position;
             let Ok(inode) = tree.inodes.get(number) else { return false };
@@ -185,12 +282,13 @@ impl FileSystem {
                 return false;
             }
             inode.is_outdated = false;
-            (inode.path.clone(), position)
+            let is_bound = is_reopened || inode.named_at.is_some_and(|at| at.elapsed() > OLD_NAME_LASTS);
+            (inode.path.clone(), position, is_bound && !tree.inodes.is_attached(number))
         };
-        match within(REFRESH_LIMIT, self.store.open(&path)).await {
-            Ok(Some((object, content))) => {
-                let is_updated =
-                    self.update(number, state, &(Arc::new(object), content), position, false) == Ok(true);
+        match within(REFRESH_LIMIT, self.open_path(&path, state.base())).await {
+            Ok(Some(found)) if !self.relocate(number, state) => {
+                let is_updated = (is_bound && self.rebind(number, state, &found, position) == Ok(true))
+                    || self.update(number, state, &found, position, false) == Ok(true);
                 if !self.tree().inodes.get(number).is_ok_and(|inode| inode.opens > 0) {
                     state.pin = None;
                 }
@@ -205,7 +303,33 @@ impl FileSystem {
         }
     }
 
-    /// Takes a version in place, unless that would change bytes under a handle and `is_forced` is false. The caller has read it
+    /// A closed inode becomes the file that has its path now. False: it is that file already, or cannot be.
+    fn rebind(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        found: &PinnedVersion,
+        position: u64,
+    ) -> Result<bool> {
+        {
+            let mut tree = self.tree();
+            let inode = tree.inodes.get(number)?;
+            let are_files =
+                inode.attr.kind == Kind::File && Attr::of_file(&found.0, &self.options).kind == Kind::File;
+            if inode.opens > 0 || !are_files || inode.owns(&found.0) {
+                return Ok(false);
+            }
+            inode.stand_for(&found.0);
+            (inode.version, inode.gone_at, inode.has_stale_pages, state.base) = (0, None, true, None);
+            let path = inode.path.clone();
+            if tree.inodes.at(&path).is_none() {
+                tree.inodes.rename(number, &path, position);
+            }
+        }
+        self.update(number, state, found, position, false)
+    }
+
+    /// Takes a version of its file in place, unless that would change bytes under a handle and `is_forced` is false. The caller has read it
     /// under the lock of `state`, so it is newer than all that the inode has, however far `position` lags.
     pub(super) fn update(
         &self,
@@ -220,7 +344,8 @@ impl FileSystem {
         let (is_same, extends) = (state.base().is_some_and(|base| object.is(base)), state.may_follow(object));
         let are_files =
             inode.attr.kind == Kind::File && Attr::of_file(object, &self.options).kind == Kind::File;
-        let may_take = is_same || (are_files && (inode.opens == 0 || extends || is_forced));
+        let may_take =
+            inode.owns(object) && (is_same || (are_files && (inode.opens == 0 || extends || is_forced)));
         if !may_take {
             return Ok(false);
         }

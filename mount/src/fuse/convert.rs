@@ -7,10 +7,9 @@ use fuser::asynchronous::{EntryResponse, OpenResponse, Result};
 use fuser::{Errno, FileAttr, FileHandle, FileType, FopenFlags, Generation, INodeNo, Mode, Owner};
 
 use crate::attr::Kind;
+pub(super) use crate::fs::TTL;
 use crate::fs::{NewNode, Stat};
 
-/// How long the kernel keeps names and attributes. After that it asks the mount's cache. So a lost invalidation is harmless.
-pub(super) const TTL: Duration = Duration::from_secs(1);
 pub(super) const BLOCK_BYTES: u32 = 4096;
 /// What programs take as the size of their buffers.
 pub(super) const IO_BYTES: u32 = 128 << 10;

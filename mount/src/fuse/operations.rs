@@ -55,8 +55,11 @@ impl AsyncFilesystem for Adapter {
     }
 
     async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
-        let name = text(name)?;
-        let call = move |fs: Arc<FileSystem>| async move { fs.lookup(parent.0, &name).await };
+        let (name, thread) = (text(name)?, context.pid());
+        let call = move |fs: Arc<FileSystem>| async move {
+            fs.revalidate(parent.0, &name).await;
+            fs.lookup(parent.0, &name).await.inspect_err(|_| fs.end_repetition(thread))
+        };
         Ok(entry(&self.run_holding(context, "lookup", call, Holdings::of).await?))
     }
 
@@ -100,7 +103,9 @@ impl AsyncFilesystem for Adapter {
     }
 
     async fn readlink(&self, context: &RequestContext, ino: INodeNo) -> Result<PathBuf> {
-        let target = self.run(context, "readlink", move |fs| async move { fs.readlink(ino.0).await }).await?;
+        let thread = context.pid();
+        let target =
+            self.run(context, "readlink", move |fs| async move { fs.readlink(ino.0, thread).await }).await?;
         Ok(OsString::from_vec(target.to_vec()).into())
     }
 
@@ -384,7 +389,8 @@ impl AsyncFilesystem for Adapter {
         self.run(context, "fsync", move |fs| async move { fs.fsync(ino.0, handle.0).await }).await
     }
 
-    async fn opendir(&self, _: &RequestContext, _: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+    async fn opendir(&self, context: &RequestContext, ino: INodeNo, _: OpenFlags) -> Result<OpenResponse> {
+        self.run(context, "opendir", move |fs| async move { fs.revalidate_directory(ino.0).await }).await?;
         Ok(OpenResponse::new(FileHandle(self.fs.opendir()), FopenFlags::empty()))
     }
 

@@ -142,7 +142,7 @@ async fn another_mount_sees_a_symlink() {
     let other = Mounted::new(&model).await;
     let link = other.fs.lookup(ROOT, "link").await.unwrap();
     assert_eq!(link.attr.kind, Kind::Symlink);
-    assert_eq!(other.fs.readlink(link.number).await.unwrap(), "../target");
+    assert_eq!(other.fs.readlink(link.number, 1).await.unwrap(), "../target");
 }
 
 #[tokio::test]

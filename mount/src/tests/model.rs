@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
 use async_trait::async_trait;
 use bytes::{Bytes, BytesMut};
-use dfs_client::{DfsError, ErrorCode};
+use dfs_client::{DfsError, ErrorCode, serials};
 use tokio::sync::oneshot;
 
 use super::model_locks::ModelLocks;
@@ -25,6 +25,8 @@ pub struct Model {
 #[derive(Default)]
 pub struct State {
     current: BTreeMap<String, Object>,
+    /// The id of each name's history, which outlasts a delete.
+    file_ids: BTreeMap<String, Vec<u8>>,
     /// The chunks of each version that is kept.
     pub versions: BTreeMap<u64, Vec<Bytes>>,
     feed: Vec<Change>,
@@ -36,6 +38,8 @@ pub struct State {
     pub lacks_trash: bool,
     /// Attributes change in place, and edits inherit.
     pub has_level_11: bool,
+    /// As below feature level 12: each serial derives from the file id, and the feed names no folder.
+    pub lacks_serials: bool,
     /// A file that is renamed gets a new version.
     pub has_versioning: bool,
     /// A pin reads its version only while that is current.
@@ -50,6 +54,7 @@ pub struct State {
     pub put_meanwhile: Option<&'static str>,
     pub sent_bytes: usize,
     pub lookups: usize,
+    pub feed_reads: usize,
     /// The prefixes whose share links were ended.
     pub ended_links: Vec<String>,
     /// Ending them fails, as in an outage.
@@ -91,7 +96,20 @@ impl Model {
 
     /// As another client.
     pub fn put(&self, key: &str, content: &[u8], labels: &Labels) {
-        self.change(|state| state.put(key, vec![Bytes::copy_from_slice(content)], labels, None)).unwrap();
+        self.change(|state| state.put(key, vec![Bytes::copy_from_slice(content)], labels, None, None))
+            .unwrap();
+    }
+
+    /// As another mount's rewrite, which keeps the serial.
+    pub fn edit(&self, key: &str, content: &[u8]) {
+        let (chunks, edit) = (vec![Bytes::copy_from_slice(content)], Some(EditMark::default()));
+        self.change(|state| state.put(key, chunks, &Labels::default(), None, edit)).unwrap();
+    }
+
+    /// As another client, which leaves no marker in a folder that it empties.
+    pub fn delete(&self, key: &str) {
+        let if_version = self.object(key).version;
+        self.change(|state| state.apply(Mutation::Delete { key, if_version })).unwrap();
     }
 
     pub fn changes(&self) -> Vec<Change> {
@@ -126,7 +144,7 @@ impl Model {
         if std::mem::take(&mut state.loses_response) {
             if let Some(key) = state.put_meanwhile.take() {
                 state.position += 1;
-                state.put(key, vec![Bytes::from_static(b"theirs")], &Labels::default(), None)?;
+                state.put(key, vec![Bytes::from_static(b"theirs")], &Labels::default(), None, None)?;
             }
             fail(ErrorCode::UnknownOutcome)
         } else {
@@ -141,7 +159,7 @@ impl Model {
             if index == keys.len() / 2 {
                 self.arrive(Request::LastPages).await;
             }
-            last = self.change(|state| state.rename(key, &key.replacen(from, to, 1)))?;
+            last = self.change(|state| state.rename_in_folder(key, from, to))?;
         }
         Ok(last)
     }
@@ -181,15 +199,35 @@ impl State {
         chunks: Vec<Bytes>,
         labels: &Labels,
         if_version: Option<u64>,
+        edit: Option<EditMark>,
     ) -> StoreResult<Committed> {
         self.check(key, if_version)?;
         let (version, size) = (self.position, chunks.iter().map(Bytes::len).sum::<usize>() as u64);
         self.versions.insert(version, chunks);
-        Ok(self.install(key, Object { version, size, labels: labels.clone(), ..Object::default() }))
+        let seeded = edit.and_then(|edit| edit.seed).map(|seed| serials::of_seed(&seed));
+        let kept = edit.and(self.current.get(key)).map(|old| old.serial);
+        let serial = seeded.or(kept).unwrap_or(serials::of_birth(key.as_bytes(), version, 0));
+        let object = Object {
+            version,
+            size,
+            labels: labels.clone(),
+            serial,
+            arrived_at: version,
+            ..Object::default()
+        };
+        // The response of a commit has no serial.
+        Ok(Committed { serial: seeded.unwrap_or(0), ..self.install(key, object) })
     }
 
-    fn install(&mut self, key: &str, object: Object) -> Committed {
+    fn install(&mut self, key: &str, mut object: Object) -> Committed {
+        let new_id = format!("{} {key}", self.position).into_bytes();
+        object.file_id = self.file_ids.entry(key.to_owned()).or_insert(new_id).clone();
+        if self.lacks_serials {
+            object.serial = serials::of_history(&object.file_id);
+        }
         let committed = Committed {
+            file_id: object.file_id.clone(),
+            serial: object.serial,
             version: object.version,
             is_permanent: self.has_versioning,
             is_versioned: self.has_versioning,
@@ -198,6 +236,8 @@ impl State {
         self.feed.push(Change {
             key: key.to_owned(),
             position: self.position,
+            file_id: object.file_id.clone(),
+            serial: object.serial,
             version: object.version,
             ..Change::default()
         });
@@ -211,6 +251,8 @@ impl State {
             key: key.to_owned(),
             position: self.position,
             is_delete: true,
+            file_id: object.file_id.clone(),
+            serial: object.serial,
             ..Change::default()
         });
         Ok(object)
@@ -223,9 +265,20 @@ impl State {
         if self.has_versioning && object.size > 0 {
             self.versions.insert(self.position, self.versions[&object.version].clone());
             object.version = self.position;
+        } else if let Some(file_id) = self.file_ids.remove(from) {
+            self.file_ids.insert(to.to_owned(), file_id);
         }
+        object.arrived_at = self.position;
         let committed = self.install(to, object);
         self.feed.iter_mut().rev().take(2).for_each(|change| change.is_rename = true);
+        Ok(committed)
+    }
+
+    fn rename_in_folder(&mut self, key: &str, from: &str, to: &str) -> StoreResult<Committed> {
+        let committed = self.rename(key, &key.replacen(from, to, 1))?;
+        for (change, folder) in self.feed.iter_mut().rev().zip([to, from]) {
+            change.folder = Some(folder.to_owned()).filter(|_| !self.lacks_serials);
+        }
         Ok(committed)
     }
 
@@ -253,12 +306,13 @@ impl State {
             Mutation::Put { key, content, labels, if_version, edit } => {
                 let labels = &self.inherit(key, labels, edit);
                 self.sent_bytes += content.len();
-                return self.put(key, vec![content.clone()], labels, if_version);
+                return self.put(key, vec![content.clone()], labels, if_version, edit);
             }
             Mutation::Copy { from, key, labels, if_version, edit } => {
                 let labels = &self.inherit(key, labels, edit);
                 let chunks = self.chunks(from.version, false)?;
-                return self.put(key, chunks, labels, Some(if_version));
+                let committed = self.put(key, chunks, labels, Some(if_version), edit)?;
+                return Ok(Committed { serial: self.current[key].serial, ..committed });
             }
             Mutation::SetAttributes { key, attributes, if_version } => {
                 if !self.has_level_11 {
@@ -309,7 +363,7 @@ impl State {
                     return fail(ErrorCode::AlreadyExists);
                 }
                 for key in keys {
-                    self.rename(&key, &key.replacen(from, to, 1))?;
+                    self.rename_in_folder(&key, from, to)?;
                 }
             }
         }
@@ -337,7 +391,9 @@ impl Store for Model {
         let most = if limit == 0 { PAGE } else { limit as usize };
         let entries: Vec<_> = all.into_iter().filter(|(key, _)| key.as_str() > cursor).take(most).collect();
         let cursor = entries.get(most - 1).map(|(key, _)| key.clone()).unwrap_or_default();
-        Ok(Page { entries, cursor })
+        let markers =
+            entries.iter().filter_map(|(key, _)| Some((key.clone(), state.current.get(key)?.serial)));
+        Ok(Page { markers: markers.collect(), entries, cursor })
     }
 
     async fn open(&self, key: &str) -> StoreResult<Option<(Object, Arc<dyn Content>)>> {
@@ -368,7 +424,8 @@ impl Store for Model {
     }
 
     async fn changes(&self, after: u64) -> StoreResult<FeedPage> {
-        let state = self.state();
+        let mut state = self.state();
+        state.feed_reads += 1;
         let changes = state.feed.iter().filter(|change| change.position > after).cloned().collect();
         Ok(FeedPage { changes, cursor: state.position, has_more: false })
     }
@@ -436,7 +493,7 @@ impl Upload for Pushed {
     ) -> StoreResult<Committed> {
         self.model.state().locks.check(lease)?;
         let labels = &self.model.state().inherit(&self.key, labels, edit);
-        self.model.change(|state| state.put(&self.key, self.chunks.clone(), labels, Some(if_version)))
+        self.model.change(|state| state.put(&self.key, self.chunks.clone(), labels, Some(if_version), edit))
     }
 }
 

@@ -203,8 +203,8 @@ async fn chmod_and_readlink_of_a_replaced_file_reach_the_new_one() {
         assert_eq!(mount.fs.setattr(file, 0, CHMOD).await.err(), Some(ESTALE));
         mount.fs.setattr(mount.find("f").await.unwrap(), 0, CHMOD).await.unwrap();
         assert_eq!(model.content("f"), b"new");
-        assert_eq!(mount.fs.readlink(link).await, Err(ESTALE));
-        assert_eq!(mount.fs.readlink(mount.find("link").await.unwrap()).await.unwrap(), "new");
+        assert_eq!(mount.fs.readlink(link, 1).await, Err(ESTALE));
+        assert_eq!(mount.fs.readlink(mount.find("link").await.unwrap(), 1).await.unwrap(), "new");
     }
 }
 

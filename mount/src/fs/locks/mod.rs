@@ -119,12 +119,8 @@ impl Tree {
     /// A lock of this mount that is in the way. Another client's rewrite gives a file a second inode. The locks of the two meet in
     /// the cluster, or else here.
     fn obstacle(&self, number: u64, wanted: &Lock) -> Option<Lock> {
-        let path = self.inodes.live_path(number);
         let is_same_file = |other: u64, file: &FileLocks| {
-            other == number
-                || (matches!(file.reach, Reach::Mount)
-                    && path.is_some()
-                    && self.inodes.live_path(other) == path)
+            other == number || (matches!(file.reach, Reach::Mount) && self.inodes.are_one_file(number, other))
         };
         let mut files = self.locks.files.iter().filter(|(other, file)| is_same_file(**other, file));
         files.find_map(|(_, file)| file.table.conflict(wanted))

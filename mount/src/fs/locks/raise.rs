@@ -9,12 +9,12 @@ use futures::TryFutureExt as _;
 
 use super::calls::TAKEN;
 use super::{ClusterLock, GUARDED_SUFFIXES, Reach, Turn};
-use crate::attr::{Attr, Kind};
-use crate::draft::{Draft, Record};
-use crate::error::{Errno, Result, is_revoked, is_transient, of_spool, revoked};
+use crate::draft::Draft;
+use crate::error::{Errno, Result, is_revoked, is_transient, revoked};
 use crate::fs::commit::Patience;
+use crate::fs::versions::PinnedVersion;
 use crate::fs::{FileState, FileSystem, Tree};
-use crate::store::{LockMode, Object, StoreResult};
+use crate::store::{LockMode, StoreResult};
 
 /// So long a refusal stands for its file, or that of an old cluster for all. Each is a line in the audit log.
 const REFUSAL_LIFETIME: Duration = Duration::from_secs(10);
@@ -62,7 +62,8 @@ impl FileSystem {
         self.commit_before_lock(turn.number).await?;
         let _claim = self.claim(turn.number).await;
         let Some(path) = self.tree().inodes.live_path(turn.number).map(str::to_owned) else {
-            turn.with(|file| file.reach = Reach::Mount);
+            // The file is deleted. Programs see that by its link count, which the kernel must ask for again.
+            turn.with(|file| (file.reach, file.has_stale_pages) = (Reach::Mount, true));
             return Ok(true);
         };
         let asks = self.may_lock_in_cluster(&self.tree(), &path);
@@ -187,21 +188,30 @@ impl FileSystem {
             return Ok(false);
         }
         let position = self.tree().cache.position;
-        let Some((object, content)) = self.patiently(|| self.store.open(path)).await? else {
+        let found = self.open_path(path, state.base()).await?;
+        let Some(found) = found.filter(|(object, _)| self.is_same_file(number, object)) else {
+            self.catch_up().await;
+            let mut tree = self.tree();
+            if tree.inodes.live_path(number) != Some(path) {
+                return Ok(false);
+            }
             // It may have another name by now, under which another mount holds its lock.
-            let is_lost = !knows_renames
-                && state.base.is_some()
-                && turn.with(|file| matches!(file.reach, Reach::Cluster(_)));
+            let is_lost = !tree.inodes.get(number)?.is_unborn()
+                && matches!(tree.locks.file(number).reach, Reach::Cluster(_));
             return if is_lost { Err(Errno(libc::ESTALE)) } else { Ok(true) };
         };
-        let found = (Arc::new(object), content);
         // The truncation of a program that takes no lock stays a race.
-        if !state.is_unfinished() || state.writers.get(&handle).is_some_and(|writer| writer.has_changed) {
-            self.rebase_empty_draft(number, &mut state, &found.0)?;
-        }
-        let is_current = match &state.draft {
-            Some(draft) => draft.journal.if_version == found.0.version,
-            None => self.update(number, &mut state, &found, position, true)?,
+        let may_rebase = !state.is_unfinished() || state.writers.contains_key(&handle);
+        let is_current = match state.draft.as_ref().map(|draft| &draft.journal) {
+            Some(journal) if journal.if_version == found.0.version => true,
+            Some(journal) if may_rebase && journal.size == 0 && !journal.is_closed() => {
+                self.yield_empty_draft(number, &mut state, handle, &found, position).await?
+            }
+            Some(_) => false,
+            None => {
+                self.adopt_racer(number, &found.0);
+                self.update(number, &mut state, &found, position, true)?
+            }
         };
         let mut tree = self.tree();
         let has_stale_pages = tree.inodes.get(number)?.has_stale_pages;
@@ -212,40 +222,36 @@ impl FileSystem {
         Ok(true)
     }
 
-    /// A program creates or truncates a file as it opens it, and then waits for the lock. That is no race with the holder.
-    fn rebase_empty_draft(&self, number: u64, state: &mut FileState, current: &Arc<Object>) -> Result<()> {
-        let truncates = state.base().is_some_and(|base| base.size > 0);
-        let has_own_access = state.has_own_access || state.has_unsent_attributes();
-        let Some(draft) = state.draft.as_mut().filter(|draft| {
-            draft.journal.size == 0
-                && !draft.journal.is_closed()
-                && draft.journal.if_version != current.version
-        }) else {
-            return Ok(());
-        };
-        if !truncates {
-            self.discard(number, state);
-            return Ok(());
+    /// A program creates or truncates a file as it opens it, and then waits for the lock. That is no race with the holder, and came
+    /// before the holder's commit. So the file has what the holder has written, as on a disk. Returns whether the inode has that.
+    async fn yield_empty_draft(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        handle: u64,
+        found: &PinnedVersion,
+        position: u64,
+    ) -> Result<bool> {
+        if state.base().is_some_and(|base| self.is_only_touched(base, &found.0)) {
+            self.rebase(number, state, Arc::clone(&found.0))?;
+            return Ok(true);
         }
-        let key = draft.journal.key.clone();
-        let mut attr = self.attr(number)?;
-        // What the current version does not name stays as it is.
-        let mut theirs = Attr::of_file_or(current, attr.mode);
-        (theirs.uid, theirs.gid) = (theirs.uid.or(attr.uid), theirs.gid.or(attr.gid));
-        // A file that was renamed over this one has its id, and looks like a `chmod`. So the mode only loses bits.
-        theirs.mode &= attr.mode;
-        // Otherwise the commit would undo the holder's `chmod`. A link's mode would open the file to all.
-        if !has_own_access && theirs.kind == Kind::File && !attr.has_access_of(&theirs) {
-            (attr.mode, attr.uid, attr.gid) = (theirs.mode, theirs.uid, theirs.gid);
-            let (base, labels) = (draft.journal.base.clone(), attr.label(&current.labels));
-            draft.note(Record::Inherit { base, bytes: 0, labels }).map_err(of_spool)?;
+        let (own, has_own_access) =
+            (self.attr(number)?, state.has_own_access || state.has_unsent_attributes());
+        self.discard(number, state);
+        self.adopt_racer(number, &found.0);
+        let is_updated = self.update(number, state, found, position, true)?;
+        if is_updated && has_own_access && !own.has_access_of(&self.attr(number)?) {
+            self.change(number, state, handle, |_| Ok(()))?;
+            {
+                let mut tree = self.tree();
+                let attr = &mut tree.inodes.get(number)?.attr;
+                (attr.mode, attr.uid, attr.gid) = (own.mode, own.uid, own.gid);
+            }
+            (state.has_own_access, state.is_due) = (true, true);
+            self.note_access(number, state).await?;
         }
-        draft.retarget(&key, current.version).map_err(of_spool)?;
-        state.replace_base(Arc::clone(current));
-        let mut tree = self.tree();
-        let inode = tree.inodes.get(number)?;
-        (inode.attr, inode.file_id, inode.version) = (attr, current.file_id.clone(), current.version);
-        Ok(())
+        Ok(is_updated)
     }
 
     /// The path leads to the locked inode again. Programs compare the two numbers to see whether they have locked the right file,
@@ -255,8 +261,12 @@ impl FileSystem {
         if other == Some(number) || other.is_some_and(|other| tree.inodes.dirty.contains_key(&other)) {
             return;
         }
-        if let Some(position) =
-            tree.inodes.get(number).ok().filter(|inode| inode.path == path).map(|inode| inode.position)
+        if let Some(position) = tree
+            .inodes
+            .get(number)
+            .ok()
+            .filter(|inode| inode.path == path && inode.gone_at.is_none())
+            .map(|inode| inode.position)
         {
             tree.inodes.rename(number, path, position);
             self.invalidate(tree, path);
