@@ -138,7 +138,8 @@ async fn files(client: &Client, path: &str) -> Result<Vec<FileInfo>> {
 pub async fn find_cid(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
     let request = ListPublicationsRequest { prefix: path.clone(), limit: 10, ..Default::default() };
     let page = client.list_publications(request).await?;
-    let found = page.publications.iter().find(|one| one.path == path && one.stored_bytes == one.data_bytes);
+    let is_served = |one: &&PublicationInfo| !one.deleted && one.stored_bytes == one.data_bytes;
+    let found = page.publications.iter().filter(is_served).find(|one| one.path == path);
     Ok(json!({ "cid": found.and_then(cid), "current": found.is_some_and(|one| one.current) }))
 }
 
