@@ -72,7 +72,7 @@ const CASES: &[Case] = &[
     ("swap", TRASH, &["a=old", "b=new", "mark", "mv @a @c", "mv @b @a", "!a: its version", "a?new", "c?old"]),
     ("moved", TRASH, &["a=1", "a=2", "mark", "mv @a @b", "!a: its version", "b?2"]),
     ("moved-back", TRASH, &["a=1", "mark", "a=2", "mv @a @b", "mv @b @a", "+restored a", "a?1"]),
-    ("away", TRASH, &["a=1", "a=2", "b=x", "mark", "mv @a @b", "a=3", "!a: its version", "a?3", "b?x"]),
+    ("away", TRASH, &["a=1", "a=2", "b=x", "mark", "mv @a @b", "a=3", "!a: its version", "a?3", "b?2"]),
     ("keep-0", TRASH, &["a=1", "a=2", "bucket set $ --keep 0", "mark", "a=3", "!no longer kept", "a?3"]),
     ("before-gap", TRASH, &["a=1", "mark", "a=2", "bucket set $ --keep 0", "a=3", "+restored a", "a?1"]),
     ("dropped", VERSIONS, &["a=1", "a=2", "note a", "mark", "a=3", "drop a", "!no longer kept", "a?3"]),
