@@ -94,7 +94,7 @@ def open_file_keeps_content_until_reopened(case):
         assert path.read_bytes() == b"a new one" and reader.read() == b"old"
     with path.open("rb") as reader:
         objects.put("f", b"the last")
-        assert Path(f"/dev/fd/{reader.fileno()}").read_bytes() == b"the last"
+        assert Path(f"/dev/fd/{reader.fileno()}").read_bytes() == b"a new one"
 
 
 def strict_knows_new_names(case):

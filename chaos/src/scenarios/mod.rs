@@ -346,6 +346,8 @@ pub const SCENARIOS: &[Scenario] = &[
     mount::FAULTS,
     mount::PROMISES,
     mount::RANDOM,
+    mount::TWIN,
+    mount::IDENTITY,
     mount::LOCKS,
     mount::RENAMES,
     mount::UPGRADE,

@@ -1,6 +1,7 @@
 //! `dfsctl mount` under real programs and faults. The scripts are in `chaos/mount/`; `CHAOS_CASES` names single cases of one.
 
 use std::path::Path;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 
@@ -84,6 +85,38 @@ pub const RANDOM: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const TWIN: Scenario = Scenario {
+    name: "mount-twin",
+    about: "Two mounts and dfsctl take seeded steps, and a local folder repeats each. No descriptor or directory reaches \
+            another file, no inode number stands for two, no write is lost, and locks exclude as on the disk.",
+    run: |context| run_script(context, "twin.py", &one_member(), None),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const IDENTITY: Scenario = Scenario {
+    name: "mount-identity",
+    about: "A file is the same file after a rename, and another after it is replaced: for SQLite, lock files, tar, symlinks \
+            and a job in a folder. A draft keeps its bytes and its mode when its source or its mount goes.",
+    run: |_| {
+        // It starts a cluster whose garbage collection is quick, on the default ports of a network of its own.
+        needs::program(&["ip"], "iproute2")?;
+        let (python, folder) = (python::for_mounts(false)?, tempfile::tempdir()?);
+        let mut isolated = Command::new("unshare");
+        isolated.args(["--net", "--pid", "--kill-child", "--mount-proc"]).arg(python).arg("-u");
+        let status = python::script_without_cluster(isolated, "mount/identity.py", folder.path())?
+            .args(cases())
+            .env_remove("DFSCTL_CONFIG")
+            .env("ROUNDS", amount("CHAOS_MOUNT_ROUNDS", 1, 10).to_string())
+            .status()?;
+        ensure!(status.success(), "identity.py: {status}");
+        Ok(())
+    },
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 pub const LOCKS: Scenario = Scenario {
     name: "mount-locks",
     about: "SQLite and a counter under flock lose no update between mounts, also when a mount is frozen past its lease, or \
@@ -121,6 +154,10 @@ pub const UPGRADE: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+fn cases() -> Vec<String> {
+    std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace().map(str::to_owned).collect()
+}
+
 fn one_member() -> ClusterOptions {
     ClusterOptions::default().metadata(1)
 }
@@ -138,7 +175,7 @@ fn run_on(
     tools: Option<&Path>,
 ) -> Result<()> {
     let status = python::script(python::with_own_mounts(python), &format!("mount/{script}"), cluster)
-        .args(std::env::var("CHAOS_CASES").unwrap_or_default().split_whitespace())
+        .args(cases())
         // A virtual environment on the mount writes its bytecode there.
         .env_remove("PYTHONDONTWRITEBYTECODE")
         .envs(tools.map(|tools| ("TOOLS", tools)))
