@@ -25,12 +25,20 @@ FAST_GC = dict(DFS_BACKGROUND_MS="200", DFS_TICK_MS="200", DFS_FLOOR_LAG_MS="200
 WAL_WRITER = """
 import sqlite3, sys
 database = sqlite3.connect(sys.argv[1], isolation_level=None)
-database.executescript("pragma journal_mode=wal; pragma synchronous=normal")
+database.executescript(f"pragma journal_mode=wal; {sys.argv[2]}")
 for row in range(200):
     database.execute("insert into prices values (?)", [row])
 print(flush=True)
 sys.stdin.read()
 """
+# Each leaves a job to write the rest: a child, an orphan, the slower of two, one on descriptor 4, one of a block.
+DUMPS = [
+    'exec >"$0"; echo header; cat <&3 & exit',
+    'exec >"$0"; (cat <&3 &); echo header',
+    'exec >"$0"; cat <&3 & /bin/echo header & wait $!',
+    'exec 4>"$0"; echo header >&4; (rows=$(cat <&3); printf %s "$rows" >&4) & exit',
+    '{ echo header; cat <&3 & } >"$0"',
+]
 
 
 def restart(mount, number, end_writer):
@@ -78,23 +86,27 @@ def joined_parts_outlive_their_files(case):
     assert case.stored("joined") == b"".join(parts), "joined has other bytes"
 
 
-def check_copy_in_draft(case, drop_trash):
+def check_copy_in_draft(case, drop_trash, rest=b"next"):
     mount, part = case.mount("mount"), case.draw.randbytes(600_000)
     (mount.path / "part").write_bytes(part)
     joined = case.open(mount.path / "joined", os.O_WRONLY | os.O_CREAT)
     with (mount.path / "part").open("rb") as source:
         os.copy_file_range(source.fileno(), joined.fileno(), len(part))
-    joined.write(b"next")
+    joined.write(rest)
     (mount.path / "part").unlink()
     drop_trash(mount.path)
     restart(mount, signal.SIGKILL, lambda: error_of(joined.close))
-    found = {path.name: path.read_bytes() == part + b"next" for path in mount.path.glob("joined*")}
+    found = {path.name: path.read_bytes() == part + rest for path in mount.path.glob("joined*")}
     assert any(found.values()), f"no file has the copied bytes: {list(found)}"
 
 
 def copy_needs_no_trash(case):
     dfsctl_json("bucket set", case.bucket, "--keep", "0")
     check_copy_in_draft(case, lambda _: None)
+
+
+def copy_alone_outlives_kill(case):
+    check_copy_in_draft(case, lambda _: None, rest=b"")
 
 
 def copy_outlives_evicted_trash(case):
@@ -193,15 +205,37 @@ def tar_stores_both_files(case):
     assert stored == {"archive/report": b"first", "current/report": b"second"}, stored
 
 
+def begin_wal(case, path, pragmas):
+    """Returns what ends the writer, after its 200 commits."""
+    make_database(path, [])
+    writer = case.start(sys.executable, "-c", WAL_WRITER, path, pragmas, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+    assert writer.stdout.readline()
+    return lambda: (writer.kill(), writer.wait())
+
+
 def wal_survives_restart(case):
+    """Without syncs, a checkpoint leaves the database in the spool too."""
     mount, counts = case.mount("mount"), {}
-    for number in [signal.SIGTERM, signal.SIGKILL]:
-        make_database(path := mount.path / f"{number.name}.db", [])
-        writer = case.start(sys.executable, "-c", WAL_WRITER, path, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        assert writer.stdout.readline()
-        restart(mount, number, lambda writer=writer: (writer.kill(), writer.wait()))
-        counts[number.name] = len(prices_in(path))
+    for mode, pages in [("normal", 1000), ("normal", 70), ("off", 70)]:
+        for number in [signal.SIGTERM, signal.SIGKILL]:
+            path = mount.path / f"{mode}-{pages}-{number.name}.db"
+            pragmas = f"pragma synchronous={mode}; pragma wal_autocheckpoint={pages}"
+            restart(mount, number, begin_wal(case, path, pragmas))
+            counts[path.name] = len(prices_in(path))
     assert set(counts.values()) == {200}, f"of 200 commits are left: {counts}"
+    assert sorted(keys(case)) == sorted(counts), keys(case)
+
+
+def wal_spares_restored_database(case):
+    """Whoever puts a backup there cannot see the log in the spool, and SQLite would apply it to any database."""
+    mount = case.mount("mount")
+    make_database("backup.db", ["restored"])
+    for number in [signal.SIGTERM, signal.SIGKILL]:
+        end_writer = begin_wal(case, path := mount.path / f"{number.name}.db", "pragma synchronous=normal")
+        dfsctl_json("put backup.db", f"{case.source}/{path.name}")
+        restart(mount, number, end_writer)
+        assert prices_in(path) == ["restored"], number.name
+        assert list(mount.path.glob(f"{path.name}-wal.*.partial")), keys(case)
 
 
 def fragment_has_the_new_mode(case):
@@ -229,15 +263,59 @@ def child_of_crowded_parent_commits(case):
         assert is_new, f"the other mount has the old content after the exit of child {token}"
 
 
-def header_replaces_no_file(case):
-    """The background job holds the file, and has not written yet."""
-    mount = case.mount("mount")
-    (mount.path / "dump").write_bytes(b"the old dump")
-    script = 'exec 3<&0 >"$0"; echo header; cat <&3 & exit'
-    shell = case.start("sh", "-c", script, mount.path / "dump", stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
+def begin_dump(case, path, script):
+    """Returns the input of the background job, which holds the file and has not written yet."""
+    path.write_bytes(b"the old dump")
+    shell = case.start("sh", "-c", f"exec 3<&0; {script}", path, stdin=subprocess.PIPE, stderr=subprocess.DEVNULL)
     assert shell.wait(PATIENCE) == 0
-    restart(mount, signal.SIGTERM, shell.stdin.close)
-    assert (found := case.stored("dump")) == b"the old dump", found
+    return shell.stdin
+
+
+def header_replaces_no_file(case):
+    mount = case.mount("mount")
+    jobs = [begin_dump(case, mount.path / f"dump{index}", script) for index, script in enumerate(DUMPS)]
+    restart(mount, signal.SIGTERM, lambda: [job.close() for job in jobs])
+    replaced = [script for index, script in enumerate(DUMPS) if case.stored(f"dump{index}") != b"the old dump"]
+    assert not replaced, replaced
+
+
+def background_job_commits(case):
+    path = case.mount("mount").path / "dump"
+    for script in DUMPS:
+        with begin_dump(case, path, script) as job:
+            job.write(b"rows")
+        until("the whole dump", lambda: case.stored("dump") == b"header\nrows")
+    assert keys(case) == ["dump"], keys(case)
+
+
+def forked_worker_delays_no_close(case):
+    file = case.open(case.mount("mount").path / "file", os.O_WRONLY | os.O_CREAT)
+    case.start("sleep", "infinity", pass_fds=[file.fileno()])
+    file.write(b"whole")
+    file.close()
+    assert case.stored("file") == b"whole"
+
+
+def two_appenders_keep_their_lines(case):
+    """A limit: the lines of the second do not reach the log."""
+    ours, theirs = case.mount("a").path / "log", case.mount("b").path / "log"
+    ours.write_bytes(b"first\n")
+    winner, loser = (case.open(path, os.O_WRONLY | os.O_APPEND) for path in [ours, theirs])
+    winner.write(b"ours\n")
+    loser.write(b"theirs\n")
+    assert [error_of(winner.close), error_of(loser.close)] == [0, errno.ESTALE]
+    assert sorted(case.stored(key) for key in keys(case)) == [b"first\nours\n", b"first\ntheirs\n"]
+
+
+def lock_ends_with_its_mount(case):
+    """A limit: the holder runs on, and hears of it only when it uses that descriptor."""
+    mount, holder = case.mount("mount"), Program(case)
+    (mount.path / "lock").touch(exist_ok=False)
+    file = holder.hold(mount.path / "lock")
+    restart(mount, signal.SIGTERM, lambda: None)
+    with (mount.path / "lock").open("rb") as other:
+        assert is_granted(fcntl.flock, other, EXCLUSIVE | fcntl.LOCK_NB)
+    assert error_of(holder, os.fsync, file) == errno.ENOTCONN
 
 
 def lock_file_made_again(case, old_mode):
@@ -296,11 +374,12 @@ def excl_succeeds_after_delete(case):
 if __name__ == "__main__":
     with own_cluster(**FAST_GC):
         main(
-            *[copy_needs_no_trash, copy_outlives_evicted_trash],
+            *[copy_needs_no_trash, copy_alone_outlives_kill, copy_outlives_evicted_trash],
             *[replaced_database_gets_no_old_pages, lock_opens_no_private_file],
             *[job_spares_new_folder, job_reads_no_new_folder, tar_stores_both_files],
-            *[wal_survives_restart, fragment_has_the_new_mode],
-            *[child_of_crowded_parent_commits, header_replaces_no_file],
+            *[wal_survives_restart, wal_spares_restored_database, fragment_has_the_new_mode],
+            *[child_of_crowded_parent_commits, header_replaces_no_file, background_job_commits],
+            *[forked_worker_delays_no_close, two_appenders_keep_their_lines, lock_ends_with_its_mount],
             *[new_lock_file_excludes, deleted_lock_file_blocks_no_lock, pid_file_makes_no_conflict],
             *[swapped_symlink_opens_new_target, excl_succeeds_after_delete],
             beside=[joined_parts_outlive_their_files],

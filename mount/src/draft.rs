@@ -33,6 +33,8 @@ pub(crate) struct Target {
     pub labels: Option<Labels>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_crash_safe: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub database_version: Option<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -73,6 +75,8 @@ pub(crate) struct Journal {
     pub lease: Option<Lease>,
     /// Its program recovers from a stop after any write, so it counts as whole.
     pub is_crash_safe: bool,
+    /// For a write-ahead log, the version of the database that it continues.
+    pub database_version: Option<u64>,
     /// A version of this file, or its staged fragment. In a spool of 1.0.0-rc.1 it can be the source of a copy.
     pub base: Option<Object>,
     /// So many bytes at the start are those of `base`, unless they were written. Other unwritten bytes are zero.
@@ -121,8 +125,8 @@ impl Journal {
 
     /// The record that changes nothing.
     pub fn target(&self) -> Target {
-        let Self { if_version, lease, is_crash_safe, .. } = *self;
-        Target { key: self.key.clone(), if_version, lease, labels: None, is_crash_safe }
+        let Self { if_version, lease, is_crash_safe, database_version, .. } = *self;
+        Target { key: self.key.clone(), if_version, lease, labels: None, is_crash_safe, database_version }
     }
 
     pub fn is_closed(&self) -> bool {
@@ -159,9 +163,9 @@ impl Journal {
     fn apply(&mut self, record: Record, at: u64) {
         self.length = at;
         match record {
-            Record::Target(Target { key, if_version, lease, labels, is_crash_safe }) => {
+            Record::Target(Target { key, if_version, lease, labels, is_crash_safe, database_version }) => {
                 (self.key, self.if_version, self.lease) = (key, if_version, lease);
-                self.is_crash_safe = is_crash_safe;
+                (self.is_crash_safe, self.database_version) = (is_crash_safe, database_version);
                 if let Some(labels) = labels {
                     self.labels = labels;
                 }
@@ -242,6 +246,7 @@ impl Draft {
             key: key.to_owned(),
             if_version: 0,
             lease: None,
+            database_version: None,
             ..self.journal.target()
         }))
     }
@@ -261,11 +266,11 @@ impl Draft {
         self.note(Record::Target(Target { labels: Some(labels), ..self.journal.target() }))
     }
 
-    pub fn mark_crash_safe(&mut self) -> io::Result<()> {
-        if self.journal.is_crash_safe {
+    pub fn mark_crash_safe(&mut self, database_version: Option<u64>) -> io::Result<()> {
+        if self.journal.is_crash_safe && self.journal.database_version == database_version {
             return Ok(());
         }
-        self.note(Record::Target(Target { is_crash_safe: true, ..self.journal.target() }))
+        self.note(Record::Target(Target { is_crash_safe: true, database_version, ..self.journal.target() }))
     }
 
     pub fn write(&mut self, offset: u64, data: &[u8]) -> io::Result<()> {

@@ -235,6 +235,7 @@ impl FileSystem {
             }
         }
         self.discard(number, state);
+        self.note_commit_of_database(&key, committed.version);
         self.hold(number, state).await;
         self.remove_fragment(state).await;
         Ok(())

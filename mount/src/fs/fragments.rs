@@ -18,7 +18,7 @@ use crate::error::{Result, of_spool};
 use crate::store::{Committed, Labels, Mutation, Object, StoreResult};
 
 /// An outage must not hold up a stop or a start for longer.
-const STAT_LIMIT: Duration = Duration::from_secs(2);
+pub(super) const STAT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The file in the cluster that has what a draft has written so far. The draft is an edit of it, so its commit sends no chunk
 /// again, and is conditional like any other.
@@ -73,9 +73,6 @@ impl FileSystem {
     pub(super) async fn set_aside(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
         let Some(draft) = state.draft.as_mut().filter(|_| !state.is_set_aside) else { return Ok(()) };
         let key = draft.journal.key.clone();
-        if draft.journal.is_crash_safe || self.tree().is_of_wal_database(&key) {
-            return draft.mark_crash_safe().map_err(of_spool);
-        }
         let copy = self.fragment_key(&key);
         if draft.journal.size == 0 {
             tracing::warn!(?key, "the mount stops while the file is open and empty: it stays as it was");

@@ -8,7 +8,6 @@ use futures::StreamExt as _;
 use metrics::gauge;
 
 use super::commit::Patience;
-use super::sqlite::keep_databases_with_logs;
 use super::{FileState, FileSystem, Tree};
 use crate::attr::{Attr, Kind};
 use crate::draft::Draft;
@@ -27,7 +26,7 @@ impl FileSystem {
     /// half a file never replaces a whole one.
     pub async fn adopt(&self, mut drafts: Vec<Draft>) -> StoreResult<()> {
         self.adopt_leases();
-        keep_databases_with_logs(&mut drafts).map_err(of_spool)?;
+        self.adopt_databases(&mut drafts).await?;
         for mut draft in drafts {
             let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
             if is_taken || !draft.is_whole() {
@@ -80,6 +79,7 @@ impl FileSystem {
         let start = Instant::now();
         self.drain_attributes(patience / 2).await;
         let commits = async {
+            self.drain_databases().await;
             loop {
                 self.commit_where(|_| true, true).await;
                 if self.pending().is_empty() || start.elapsed() + DRAIN_PAUSE >= patience {
@@ -163,7 +163,7 @@ impl FileSystem {
         let Ok(mut state) = self.state(number).await else { return };
         let is_closed = state.draft.as_ref().is_some_and(|draft| draft.journal.is_closed());
         if also_unclosed
-            && state.is_unfinished()
+            && state.is_unsafe_to_commit()
             && let Err(error) = self.set_aside(number, &mut state).await
         {
             return self.postpone(number, &mut state, &error);

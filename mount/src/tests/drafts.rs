@@ -182,3 +182,25 @@ async fn the_files_of_a_locked_database_keep_their_names_and_those_of_a_copy_do_
         }
     }
 }
+
+#[tokio::test]
+async fn a_log_follows_the_own_commit_of_its_database_and_no_other() {
+    for (is_own, is_killed) in [(true, false), (true, true), (false, false), (false, true)] {
+        let model = Model::new();
+        model.state().has_level_11 = true;
+        model.put("db", b"old", &Labels::default());
+        let mount = Mounted::new(&model).await;
+        let database = mount.open("db", Access::Write).await.unwrap();
+        mount.flock(database, Shared).await.unwrap();
+        mount.write(mount.create("db-wal", false).await.unwrap(), 0, b"frames").await;
+        if is_own {
+            mount.write(database, 0, b"new").await;
+            mount.fs.fsync(database.0, database.1).await.unwrap();
+        } else {
+            model.put("db", b"backup", &Labels::default());
+        }
+        end(mount, is_killed).await;
+        let [_, log] = &model.keys()[..] else { panic!("{:?}", model.keys()) };
+        assert!(model.content(log) == b"frames" && (log == "db-wal") == is_own, "{log}");
+    }
+}
