@@ -72,7 +72,7 @@ def a_stopped_move_is_finished_with_its_shares(users, finish):
     for folder, file in [("a/", "1"), ("m/", "2"), ("m/z/", "1"), ("y/deep/", "1"), ("z/", "1")]:
         users.dfsctl("owner", "share grant --read", bucket.address(f"p/{folder}"), viewer, code=0)
         links[folder + file] = f"{link_to(users, 'owner', bucket.address(f'p/{folder}'))}/{file}"
-    links["zz"] = link_to(users, "owner", bucket.address("p/zz"))
+    links["zz"] = link_to(users, "owner", bucket.address("p/zz")) + "/zz"
     deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:GetObject", "Resource": f"arn:aws:s3:::{bucket.name}/*"}
     deny["Condition"] = {"StringEquals": {"s3:ExistingObjectTag/hold": "yes"}}
     s3.put_bucket_policy(Bucket=bucket.name, Policy=json.dumps({"Statement": [deny]}))
