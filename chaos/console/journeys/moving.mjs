@@ -318,6 +318,9 @@ await journey({
     await gone(link(ann, "Offer.txt"));
     assert.deepEqual([await cat("/scratch/Offer.txt"), await cat("/scratch/Offer (2).txt")], ["scribble", "offer"]);
     await ended(ann, "1 file moved", "Undo");
+    // The other bucket is not shared.
+    await sees(dialog(ann).locator(".readers"), "carla");
+    await submit(ann, "Undo anyway");
     await ended(ann, "1 file moved back");
     assert.deepEqual([await names("/scratch/"), await cat("/team/Inbox/Offer.txt")], [["Offer.txt"], "offer"]);
   },
