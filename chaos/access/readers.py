@@ -22,7 +22,8 @@ These are all the leniencies:
 - A file that a move replaces, or that comes back from the trash, has no earlier versions to protect. A purge may take
   all that is stored under its folder. Where the trash lasts a second or less, only current content is protected.
 - A CID may outlast its end by 1.2 s. It is not owed once its file has been deleted or replaced by a move, and may come
-  back with the file. A folder's listing is never owed, and must end only if it is unpublished or its files are purged.
+  back with the file. Of several files with one token, any counts as its file. A folder's listing is never owed, and
+  must end only if it is unpublished or its files are purged.
 - Unpublishing a path must end only what was published under just that path and has not moved. It may end what overlaps
   the path or has moved. Unpublishing a folder may end the publications of its single files.
 - A user tries a key again only if its versions or a share have changed, and an ended link is tried once. At the end of

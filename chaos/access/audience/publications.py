@@ -4,7 +4,7 @@ import time
 from dataclasses import dataclass
 
 from audience.bucket import cid_of
-from audience.survey import covers
+from audience.survey import Survey, covers
 
 # A gateway remembers for a second that a CID is published.
 CACHE_SECONDS = 1.2
@@ -61,6 +61,9 @@ class Publications:
 
     def check(self, verb, before, after, of_live_files):
         self.stopped |= set().union(*(one.tokens for one in self.all)) - of_live_files
+        if verb in ("rm", "delete", "purge", "rewind"):
+            # A restore can have put the same token into another file, which is not the published one.
+            self.stopped.update(*(before.stored[key] for key in before.live.keys() - after.live.keys()))
         if {subject for _, subject in self.exposures(verb, before, after, of_live_files)} - self.reported:
             time.sleep(CACHE_SECONDS)
             after.try_cids(after.served, after.listings)
@@ -70,7 +73,9 @@ class Publications:
         for one in self.all:
             owed = set() if one.is_ended or one.is_in_doubt else one.tokens & after.kept() - self.stopped
             for token in (owed if one.is_by_hand else owed & before.served) - after.served:
-                self.fault(f"a CID of {one.state()} publication dies although its version is kept", token)
+                # The version may have expired between the survey's listing and its request for the CID.
+                if token in Survey(self.bucket, [], [], after).kept():
+                    self.fault(f"a CID of {one.state()} publication dies although its version is kept", token)
 
     def exposures(self, verb, before, after, of_live_files):
         lasting = [one for one in self.all if not one.is_ended]
