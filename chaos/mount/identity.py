@@ -205,6 +205,21 @@ def tar_stores_both_files(case):
     assert stored == {"archive/report": b"first", "current/report": b"second"}, stored
 
 
+def number_stays_with_its_file(case):
+    mount = case.mount("mount")
+    first, second = mount.path / "first", mount.path / "second"
+    first.write_bytes(b"old")
+    number = first.stat().st_ino
+    first.write_bytes(b"edited")
+    first.rename(second)
+    mount.remount()
+    assert second.stat().st_ino == number
+    first.write_bytes(b"another")
+    first.rename(second)
+    mount.remount()
+    assert second.stat().st_ino != number
+
+
 def begin_wal(case, path, pragmas):
     """Returns what ends the writer, after its 200 commits."""
     make_database(path, [])
@@ -376,7 +391,7 @@ if __name__ == "__main__":
         main(
             *[copy_needs_no_trash, copy_alone_outlives_kill, copy_outlives_evicted_trash],
             *[replaced_database_gets_no_old_pages, lock_opens_no_private_file],
-            *[job_spares_new_folder, job_reads_no_new_folder, tar_stores_both_files],
+            *[job_spares_new_folder, job_reads_no_new_folder, tar_stores_both_files, number_stays_with_its_file],
             *[wal_survives_restart, wal_spares_restored_database, fragment_has_the_new_mode],
             *[child_of_crowded_parent_commits, header_replaces_no_file, background_job_commits],
             *[forked_worker_delays_no_close, two_appenders_keep_their_lines, lock_ends_with_its_mount],
