@@ -25,7 +25,8 @@ These are all the leniencies:
   back with the file. Of several files with one token, any counts as its file. A folder's listing is never owed, and
   must end only if it is unpublished or its files are purged.
 - Unpublishing a path must end only what was published under just that path and has not moved. It may end what overlaps
-  the path or has moved. Unpublishing a folder may end the publications of its single files.
+  the path or has moved. Unpublishing a folder may end the publications of its single files, and unpublishing a file
+  may end its CID in a folder, of which nothing is owed then.
 - A user tries a key again only if its versions or a share have changed, and an ended link is tried once. At the end of
   a script all is tried again. A mount lasts for one edit, and the state in the middle of a step is not examined.
 

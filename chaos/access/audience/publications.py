@@ -54,16 +54,14 @@ class Publications:
     def end(self, name):
         named = [one for one in self.all if name == one.cid or name == one.place and not one.has_moved]
         tokens = set().union(*(one.tokens for one in named))
+        of_files = set().union(*(one.tokens for one in named if not one.place.endswith("/")))
         for one in self.all:
             one.is_ended |= one in named
-            is_part = one.tokens <= tokens and not one.place.endswith("/")
+            is_part = one.tokens <= tokens and not one.place.endswith("/") or bool(one.tokens & of_files)
             one.is_in_doubt |= is_part or "/" in name and (one.has_moved or overlap(name, one.place))
 
     def check(self, verb, before, after, of_live_files):
         self.stopped |= set().union(*(one.tokens for one in self.all)) - of_live_files
-        if verb in ("rm", "delete", "purge", "rewind"):
-            # A restore can have put the same token into another file, which is not the published one.
-            self.stopped.update(*(before.stored[key] for key in before.live.keys() - after.live.keys()))
         if {subject for _, subject in self.exposures(verb, before, after, of_live_files)} - self.reported:
             time.sleep(CACHE_SECONDS)
             after.try_cids(after.served, after.listings)

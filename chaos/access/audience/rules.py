@@ -56,6 +56,10 @@ class Judge:
         self.check_shares(verb, words, outcome, before)
         self.check_gains(role, verb, words, outcome, before)
         self.check_losses(verb, words, outcome, before)
+        if verb in ("rewind", *DELETES):
+            # A restore can have put their tokens into other files, which are not the published ones.
+            deleted = before.live.keys() - after.live.keys()
+            self.publications.stopped.update(*(self.files[key].tokens for key in deleted))
         self.follow_files(verb, outcome, before)
         self.publications.check(verb, before, after, self.of_live_files())
 
