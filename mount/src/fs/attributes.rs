@@ -130,7 +130,8 @@ impl FileSystem {
         if new != old {
             let new = Attr { ctime_ns: now_ns(), ..new };
             // `rsync` and `cp -p` do this between the exclusive creation of a file and its first write.
-            if state.draft.is_none() && old.size == 0 && state.writers.contains_key(&state.creator) {
+            let is_empty = old.size == 0 && !self.tree().inodes.get(number)?.may_be_replaced();
+            if state.draft.is_none() && is_empty && state.writers.contains_key(&state.creator) {
                 let creator = state.creator;
                 self.change(number, &mut state, creator, |_| Ok(()))?;
             }

@@ -182,7 +182,7 @@ impl FileSystem {
             return Ok(Some((Committed::found(own), None)));
         }
         match revoked {
-            Some(_) => self.resolve_revocation(number, state)?,
+            Some(_) => self.resolve_revocation(number, state).await?,
             None => self.resolve_race(number, state).await?,
         }
         Ok(None)

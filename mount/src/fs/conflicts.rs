@@ -9,8 +9,8 @@ use metrics::counter;
 
 use super::{FileState, FileSystem};
 use crate::attr::{Attr, Kind};
-use crate::error::of_spool;
-use crate::store::{Object, StoreResult};
+use crate::error::{is_transient, of_spool};
+use crate::store::{Mutation, Object, StoreResult};
 use crate::telemetry::CONFLICTS;
 use crate::{lineage, path};
 
@@ -43,12 +43,15 @@ impl FileSystem {
             if expected.size == 0 && is_empty {
                 if let Some(current) = current {
                     self.adopt_racer(number, &current);
+                    if state.has_own_access {
+                        self.narrow_winner(number, &key, &current).await?;
+                    }
                 }
                 self.stale(number, &key);
                 return Err(needless());
             }
         }
-        self.divert(number, state, "another writer has changed the file")
+        self.divert(number, state, "another writer has changed the file").await
     }
 
     /// Whether a version is one of the inode's file. Two programs that create a name at the same time open one file on a disk. So
@@ -71,6 +74,26 @@ impl FileSystem {
         }
     }
 
+    /// A `chmod` has waited in an empty draft that is dropped. Its order with the winner's is unknown, so it only takes rights away.
+    async fn narrow_winner(&self, number: u64, key: &str, winner: &Object) -> StoreResult<()> {
+        let theirs = Attr::of_file(winner, &self.options);
+        let mode = self.attr(number).map_or(theirs.mode, |own| own.mode & theirs.mode);
+        let attributes = Attr { mode, ..theirs }.changes_from(&theirs);
+        if attributes.is_empty() {
+            return Ok(());
+        }
+        let change =
+            Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(winner.version) };
+        match self.patiently(|| self.store.mutate(change, None)).await {
+            Err(error) if is_transient(&error) => return Err(error),
+            Err(error) => {
+                tracing::warn!(?key, error = ?error.message, "a chmod has lost a race with another writer")
+            }
+            Ok(_) => {}
+        }
+        Ok(())
+    }
+
     /// The commit of the draft replaces this version instead.
     pub(super) fn rebase(&self, number: u64, state: &mut FileState, current: Arc<Object>) -> StoreResult<()> {
         let draft = state.draft.as_mut().expect("only drafts are rebased");
@@ -85,20 +108,24 @@ impl FileSystem {
     }
 
     /// The draft was written under a lease that is revoked, so another mount may hold the lock that guarded it.
-    pub(super) fn resolve_revocation(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
+    pub(super) async fn resolve_revocation(&self, number: u64, state: &mut FileState) -> StoreResult<()> {
         let journal = &state.draft.as_ref().expect("only drafts are committed").journal;
         if journal.size == 0 && state.base().map_or(journal.if_version, |base| base.size) == 0 {
             self.stale(number, &journal.key);
             return Err(needless());
         }
-        self.divert(number, state, "the mount has lost its locks since the file was written")
+        self.divert(number, state, "the mount has lost its locks since the file was written").await
     }
 
-    fn divert(&self, number: u64, state: &mut FileState, cause: &str) -> StoreResult<()> {
+    async fn divert(&self, number: u64, state: &mut FileState, cause: &str) -> StoreResult<()> {
         let draft = state.draft.as_mut().expect("only drafts are committed");
         let key = draft.journal.key.clone();
-        let (copy, mut labels) = (self.beside(&key), draft.journal.labels.clone());
+        let (copy, mut labels) = (self.beside(&key), self.labels_beside(&draft.journal).await);
         lineage::unmark(&mut labels);
+        if let Ok(inode) = self.tree().inodes.get(number) {
+            inode.attr.mode &=
+                Attr::of_file(&Object { labels: labels.clone(), ..Object::default() }, &self.options).mode;
+        }
         draft.close(&labels).and_then(|()| draft.divert(&copy)).map_err(of_spool)?;
         tracing::warn!(?key, ?copy, "{cause}: this content is saved as a conflict copy");
         self.follow_copy(number, state, &key, &copy);

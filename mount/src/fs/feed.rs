@@ -217,7 +217,8 @@ impl FileSystem {
         }
     }
 
-    /// Its directories die. The files that no key stands for follow it: new ones, and deleted ones that will leave a conflict copy.
+    /// Its directories die. The files that no key stands for follow it: new ones, conflict copies that wait for their
+    /// commit, and deleted ones.
     fn follow_folder(&self, tree: &mut Tree, from: &str, to: Option<&str>, position: u64) {
         let mut numbers = tree.inodes.displaced_below(from);
         // This mount's own rename moves the others when the response comes.
@@ -228,7 +229,7 @@ impl FileSystem {
             let (is_dirty, is_attached) =
                 (tree.inodes.dirty.contains_key(&number), tree.inodes.is_attached(number));
             let Ok(inode) = tree.inodes.get(number) else { continue };
-            let is_new = is_dirty && inode.is_unborn();
+            let is_new = is_dirty && (inode.is_unborn() || (!is_attached && inode.serial == 0));
             let is_deleted = inode.gone_at.is_some() && (is_dirty || inode.opens > 0);
             if inode.attr.kind == Kind::Directory {
                 let seen_at = inode.witness.as_ref().map_or(0, |witness| witness.seen_at);

@@ -33,7 +33,12 @@ pub(crate) struct DirEntry {
 impl FileSystem {
     pub async fn lookup(&self, parent: u64, name: &str) -> Result<Stat> {
         let stat = self.find(parent, name).await?;
-        self.refresh_if_outdated(stat.number).await;
+        if stat.attr.kind == Kind::Directory {
+            // A process may stay in it without a call, and only the feed can watch its witness then. A later call gets the error.
+            let _ = self.directory(stat.number).await;
+        } else {
+            self.refresh_if_outdated(stat.number).await;
+        }
         self.stat(&mut self.tree(), stat.number)
     }
 

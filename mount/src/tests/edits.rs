@@ -124,7 +124,7 @@ async fn a_writer_that_truncated_and_waited_is_not_exposed_by_a_replacement() {
         metadata: entries.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         ..Labels::default()
     };
-    for (theirs, mode) in [(&[][..], 0o640), (&[("mode", "100644")], 0o640), (&[("mode", "100600")], 0o600)] {
+    for theirs in [&[][..], &[("mode", "100644")], &[("mode", "100600")]] {
         let (model, _) = site(&[]).await;
         model.put("f", b"old", &labels(&[("mode", "100640"), ("uid", "7"), ("gid", "8")]));
         let waiter = Mounted::new(&model).await;
@@ -132,10 +132,11 @@ async fn a_writer_that_truncated_and_waited_is_not_exposed_by_a_replacement() {
         model.put("f", b"one", &labels(theirs));
         waiter.flock(file, LockMode::Exclusive).await.unwrap();
         waiter.write(file, 0, b"two").await;
-        waiter.close(file).await.unwrap();
-        assert_eq!((model.keys().len(), model.content("f")), (1, b"two".to_vec()));
-        let attr = Mounted::new(&model).await.fs.lookup(ROOT, "f").await.unwrap().attr;
-        assert_eq!((attr.mode, attr.uid, attr.gid), (mode, Some(7), Some(8)), "{theirs:?}");
+        assert!(waiter.close(file).await.is_err());
+        let copy = &model.keys()[1];
+        assert_eq!([model.content("f"), model.content(copy)], [b"one", b"two"]);
+        let attr = Mounted::new(&model).await.fs.lookup(ROOT, copy).await.unwrap().attr;
+        assert_eq!((attr.mode & !0o640, attr.uid, attr.gid), (0, Some(7), Some(8)), "{theirs:?}");
     }
 }
 

@@ -52,7 +52,8 @@ async fn a_lost_race_is_an_error_for_the_life_of_the_handle() {
     assert_eq!(mount.flush(file).await, Err(ESTALE));
     assert_eq!(mount.fs.fsync(file.0, file.1).await, Err(ESTALE));
     let copy = mount.open(&model.keys()[0], Access::Write).await.unwrap();
-    assert_eq!((copy.0, mount.close(copy).await), (file.0, Ok(())));
+    assert_ne!(copy.0, file.0);
+    assert_eq!(mount.close(copy).await, Ok(()));
     assert_eq!(mount.close(file).await, Err(ESTALE));
 }
 

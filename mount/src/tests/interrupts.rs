@@ -80,7 +80,7 @@ async fn calls_behind_an_interrupted_folder_rename_spare_the_new_folder() {
     let (written, deleted, ()) = tokio::join!(redirect(&mount, "d/f"), mount.fs.unlink(folder, "g"), rest);
     assert_eq!((model.content("e/f"), model.content("e/g")), (b"old".to_vec(), b"old".to_vec()));
 
-    assert!(written == Err(Errno(libc::ENOENT)) && deleted.is_ok());
+    assert!(written == Err(Errno(libc::ENOENT)) && deleted == Err(Errno(libc::ESTALE)));
     assert_eq!(model.state().ended_links, ["d/"]);
 }
 

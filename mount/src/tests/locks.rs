@@ -127,7 +127,7 @@ async fn a_lock_survives_a_rewrite_also_where_the_cluster_keeps_none() {
         model.state().has_level_11 = has_level_11;
         model.state().lock_refusal = refusal;
         let file = one.hold("f").await;
-        model.put("f", b"rewritten", &Labels::default());
+        model.edit("f", b"rewritten");
         assert!(!one.is_free("f").await);
         assert_eq!(other.is_free("f").await, !has_level_11 || refusal.is_some());
         one.close(file).await.unwrap();
@@ -152,7 +152,7 @@ async fn a_waiter_locks_its_file_under_the_name_that_it_has_by_then() {
 
 #[tokio::test]
 async fn to_create_or_truncate_a_file_and_wait_for_its_lock_is_no_race() {
-    for (name, seen) in [("new", &b"one"[..]), ("f", b"")] {
+    for name in ["new", "f"] {
         let (model, one, other) = two_mounts().await;
         let mut files = Vec::new();
         for mount in [&one, &other] {
@@ -167,7 +167,7 @@ async fn to_create_or_truncate_a_file_and_wait_for_its_lock_is_no_race() {
         one.write(files[0], 0, b"one").await;
         one.close(files[0]).await.unwrap();
         other.flock(files[1], Exclusive).await.unwrap();
-        assert_eq!(other.read(files[1]).await, seen);
+        assert_eq!(other.read(files[1]).await, b"one", "as on a disk, the truncation came before that write");
         other.write(files[1], 0, b"two").await;
         other.close(files[1]).await.unwrap();
         assert_eq!(model.content(name), b"two");
@@ -236,7 +236,7 @@ async fn a_rewritten_and_renamed_file_has_one_holder() {
     for (is_own, is_live) in [(false, true), (true, true), (false, false)] {
         let (model, one, other) = two_mounts().await;
         let file = one.open("f", Access::Write).await.unwrap();
-        model.put("f", b"rewritten", &Labels::default());
+        model.edit("f", b"rewritten");
         one.follow();
         assert_ne!(one.find("f").await, Ok(file.0));
         one.fs.set_feed_live(is_live);

@@ -1,10 +1,12 @@
 //! The file system against a model of the cluster, without FUSE. The helpers here make the calls that the kernel would.
 
+mod directories;
 mod drafts;
 mod edits;
 mod failures;
 mod files;
 mod fragments;
+mod identity;
 mod interrupts;
 mod large_moves;
 mod leases;

@@ -45,12 +45,13 @@ async fn a_bind_mount_of_a_file_stays_current() {
     let number = mount.find("f").await.unwrap();
     model.put("f", b"second", &Labels::default());
     mount.follow();
+    assert_eq!(mount.fs.open(number, Access::Read, 1).await, Err(ESTALE));
     assert_eq!(mount.fs.getattr(number).await.unwrap().attr.size, 6);
     assert!(mount.fs.has_stale_pages(number));
     let reader = open_bound(&mount, number, Access::Read).await;
     assert_eq!(mount.read(reader).await, b"second");
 
-    model.put("f", b"third", &Labels::default());
+    model.edit("f", b"third");
     let writer = open_bound(&mount, number, Access::Write).await;
     mount.write(writer, 0, b"T").await;
     mount.close(writer).await.unwrap();

@@ -2,9 +2,10 @@
 //! fails the lock stays: a late commit would come after those of the next holder.
 
 use super::{ClusterLock, Reach, Turn};
+use crate::draft::Draft;
 use crate::error::{Errno, Result, is_revoked};
-use crate::fs::FileSystem;
 use crate::fs::commit::Patience;
+use crate::fs::{FileState, FileSystem};
 use crate::store::Lease;
 
 impl FileSystem {
@@ -48,6 +49,9 @@ impl FileSystem {
             if has_failed && (is_closed || !is_holders) {
                 return Err(Errno(libc::EIO));
             }
+            if self.is_waiters_truncation(number, &state, handle) {
+                continue;
+            }
             if is_holders || !state.is_unfinished() {
                 self.commit(number, &mut state, patience).await?;
             }
@@ -64,6 +68,19 @@ impl FileSystem {
             return Err(Errno(libc::EIO));
         }
         self.state(turn.number).await?.check_not_lost(handle)
+    }
+
+    /// Whether another program has emptied a second inode of the file before the holder's commit. It may be waiting for the lock,
+    /// which will drop that draft. A commit could only lose.
+    fn is_waiters_truncation(&self, number: u64, state: &FileState, handle: u64) -> bool {
+        let Some(Draft { journal, .. }) = &state.draft else { return false };
+        let inodes = &mut self.tree().inodes;
+        let is_overtaken = inodes.all_at(&journal.key).into_iter().any(|other| {
+            inodes.are_one_file(number, other)
+                && inodes.get(other).is_ok_and(|other| other.version > journal.if_version)
+        });
+        let is_own = state.writers.get(&handle).is_some_and(|writer| writer.has_changed);
+        is_overtaken && journal.size == 0 && state.is_unfinished() && !is_own
     }
 
     /// A file that the holder has only created or truncated is committed at its release, for which `close` has not waited.
