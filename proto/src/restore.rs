@@ -40,7 +40,7 @@ impl RestorePoint {
         };
         match earlier.version {
             // Its birth time is that of its history, which a rename may have begun.
-            0 if head.has_derived_serial() => !earlier.renamed_since && !head.has_arrived(),
+            0 if head.has_derived_serial() => !earlier.renamed_since && head.arrived_position == 0,
             0 => head.born_unix_ms() > unix_ms,
             _ => {
                 head.born_unix_ms() > unix_ms
@@ -70,11 +70,6 @@ impl RestorePoint {
 }
 
 impl FileInfo {
-    /// Whether its name got this version by a rename, or by the deletion of the version above it. Known from feature level 10 on.
-    pub fn has_arrived(&self) -> bool {
-        self.arrived_position != 0
-    }
-
     /// Whether two listed versions are worth a comparison with [`Self::is_same_as`].
     pub fn may_be_same_as(&self, other: &Self) -> bool {
         !self.deleted && !other.deleted && self.size == other.size

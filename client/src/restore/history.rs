@@ -61,7 +61,7 @@ impl Candidate {
                     break 'pages Some(version);
                 }
                 next_unix_ms = version.updated_unix_ms;
-                renamed_since |= version.has_arrived();
+                renamed_since |= version.succession.is_some_and(|succession| succession.may_be_renamed);
             }
             cursor = page.next_cursor;
             if cursor.is_empty() {
@@ -195,8 +195,7 @@ impl Action {
             action if point.may_displace(head, earlier) => Ok(action),
             Self::Newer | Self::Unchanged => Ok(Self::Unchanged),
             Self::Restored | Self::Deleted => {
-                let message =
-                    "it came here by a rename, and may have had another name at that time, so it stays";
+                let message = "it came here by a rename, or may have, and could have had another name then, so it stays";
                 Err(DfsError::new(ErrorCode::NotFound, message))
             }
         }

@@ -55,7 +55,23 @@ fn a_version_notes_when_it_was_replaced_and_while_it_was_displaced() {
     let back = world.head(&id, "a").unwrap().unix_ms;
     let displaced = Some(v1::TimeSpan { from_unix_ms: replaced, until_unix_ms: back });
     assert!(back > replaced);
-    assert_eq!(succession(&world, &one, 0), v1::Succession { displaced, ..Default::default() });
+    assert_eq!(
+        succession(&world, &one, 0),
+        v1::Succession { displaced, may_be_renamed: true, ..Default::default() }
+    );
+}
+
+/// A restore deleted an old file that had been renamed over a new one.
+#[test]
+fn without_serials_only_the_feed_tells_a_put_from_a_rename() {
+    for level in [RELEASE_0_8, RELEASE_0_10] {
+        let (mut world, ann, id) = world(level);
+        world.ok(ann, put_inline(&id, "a", b"old"));
+        let put = world.ok(ann, put_inline(&id, "b", b"new"));
+        let renamed = world.ok(ann, rename(&id, "a", "b"));
+        assert_eq!(succession(&world, &put, renamed.version).may_be_renamed, level == RELEASE_0_8);
+        assert!(succession(&world, &renamed, 0).may_be_renamed);
+    }
 }
 
 #[test]

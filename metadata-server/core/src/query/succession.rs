@@ -2,7 +2,7 @@
 //!
 //! Below feature level 10 only its expiry says that: it is the cluster time of the replacement plus the trash retention.
 
-use dfs_proto::v1;
+use dfs_proto::{serials, v1};
 use dfs_types::{BucketId, DfsError};
 
 use super::{FileView, clock, system};
@@ -27,7 +27,30 @@ pub fn succession(
         Some(next) if row.replaced_unix_ms == 0 => is_followed_by(kv, file, &row, next)?,
         _ => false,
     };
-    Ok(v1::Succession { replaced_unix_ms: row.replaced_unix_ms, followed_directly, displaced: row.displaced })
+    Ok(v1::Succession {
+        replaced_unix_ms: row.replaced_unix_ms,
+        followed_directly,
+        displaced: row.displaced,
+        may_be_renamed: may_be_renamed(kv, file, version, &row)?,
+    })
+}
+
+/// Below feature level 12, a version that a rename has put into another history looks like a put. Only the feed tells them apart.
+fn may_be_renamed(
+    kv: &dyn KvRead,
+    file: &FileView,
+    version: u64,
+    row: &v1::VersionRow,
+) -> Result<bool, DfsError> {
+    if row.marker || (row.serial != 0 && row.serial != serials::of_history(file.file_id.as_bytes())) {
+        return Ok(false);
+    }
+    // The entry of a folder's rename is large, and need not be read.
+    if row.arrived_position != 0 || row.shares_number {
+        return Ok(true);
+    }
+    let entry = rows::get::<FeedEntries>(kv, &(BucketId::from_slice(&file.bucket.bucket_id)?, version))?;
+    Ok(entry.is_none_or(|entry| entry.cause() == v1::FileChangeCause::Rename))
 }
 
 fn is_followed_by(
