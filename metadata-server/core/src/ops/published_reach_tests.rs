@@ -318,6 +318,18 @@ fn a_save_keeps_the_cids_of_the_versions_that_are_kept() {
 }
 
 #[test]
+fn a_file_that_was_moved_to_the_name_of_a_backup_stops_with_its_delete() {
+    for remove in [Site::delete, Site::purge] {
+        let mut site = Site::new(RELEASE_0_12, v1::Versioning::On);
+        site.add("x", "a");
+        site.ok(rename(&site.id, "x", "x~"));
+        site.put("x");
+        remove(&mut site, "x~");
+        assert_eq!(site.served(), "");
+    }
+}
+
+#[test]
 fn only_new_content_is_queued() {
     let mut site = Site::new(RELEASE_0_12, v1::Versioning::On);
     let private = site.put("private");

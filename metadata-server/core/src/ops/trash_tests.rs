@@ -135,3 +135,14 @@ fn a_file_that_an_editor_has_saved_is_purged_whole() {
         assert_eq!(case.world.head(&case.id, "a"), None, "{versioning:?}");
     }
 }
+
+#[test]
+fn a_file_that_was_moved_to_the_name_of_a_backup_keeps_its_versions() {
+    let mut case = Case::new(RELEASE_0_12, Versioning::On);
+    let versions = ["a", "a"].map(|key| case.put(key));
+    case.run(rename(&case.id, "a", "a~"));
+    case.put("a");
+    case.run(delete(&case.id, "a"));
+    case.run(case.purge_deleted());
+    assert_eq!(case.versions(), [versions[1], versions[0]]);
+}

@@ -70,8 +70,8 @@ pub(super) fn has_backup(
     marker: &v1::HeadRow,
 ) -> Result<bool, RowError> {
     for suffix in BACKUP_SUFFIXES {
-        let backup = versions::head(ctx, bucket, &format!("{key}{suffix}"))?;
-        if backup.is_some_and(|backup| !backup.deleted && backup.version == marker.version) {
+        let backup = live(ctx.kv(), bucket, &format!("{key}{suffix}"))?;
+        if backup.is_some_and(|((_, Newest(version)), row)| row.is_backup && version == marker.version) {
             return Ok(true);
         }
     }
@@ -158,7 +158,9 @@ pub(super) fn finish(
         let Some(saved) = versions::head(ctx, bucket, key)?.filter(|head| is_soon && is_saved(head)) else {
             continue;
         };
-        published::finish_save(ctx, (file_of(backup)?, backup.version), file_of(&saved)?, key)?;
+        if made.is_backup {
+            published::finish_save(ctx, (file_of(backup)?, backup.version), file_of(&saved)?, key)?;
+        }
         if made.saved_serial != 0
             && let Some((version, row)) = live(ctx.kv(), bucket, key)?
             && row.serial == made.saved_serial
