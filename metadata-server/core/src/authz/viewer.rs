@@ -140,8 +140,12 @@ impl Viewer {
         Ok(principal.map(|principal| Self::new(principal, id, CredentialId::default())))
     }
 
-    /// Another user, any member of a group, or the public, calling from the address of this caller. None: no such caller is let in.
-    pub(crate) fn stand_in(&self, kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, DfsError> {
+    /// Another user, any member of a group, or the public, calling from this address. None: no such caller is let in.
+    pub(crate) fn stand_in(
+        kv: &dyn KvRead,
+        id: PrincipalId,
+        address: &[u8],
+    ) -> Result<Option<Self>, DfsError> {
         let member = || {
             let row = v1::PrincipalRow { role: v1::Role::User.into(), ..Default::default() };
             Self::new(row, id, CredentialId::default())
@@ -156,7 +160,7 @@ impl Viewer {
                 Self::of_principal(kv, id)?.map(|other| if other.principal.group { member() } else { other })
             }
         };
-        let facts = v1::RequestFacts { address: self.facts.address.clone(), ..Default::default() };
+        let facts = v1::RequestFacts { address: address.to_vec().into(), ..Default::default() };
         Ok(other.map(|other| other.with_facts(facts)))
     }
 

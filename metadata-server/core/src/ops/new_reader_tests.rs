@@ -174,6 +174,49 @@ fn a_policy_gives_by_name_by_tag_and_by_what_it_stops_forbidding() {
 }
 
 #[test]
+fn a_user_whom_only_a_denial_names_gains_by_a_move_out_of_it() {
+    let mut team = Team::new();
+    let bob = team.bob;
+    team.put("closed/a", 1);
+    team.by_ann(share("photos", ALL_USERS, Actions::READ));
+    let denial = v1::PolicyStatement { denies: true, ..allowing(bob, "photos/closed/*") };
+    set_policy(&mut team, "photos", vec![denial]);
+    for arrival in [moving("closed/a", "other/a"), moving("closed/", "other/")] {
+        assert_eq!(gains(&team, arrival), [Reader::Subject(bob)]);
+    }
+    assert_eq!(gains(&team, moving("closed/a", "closed/b")), []);
+}
+
+#[test]
+fn a_file_that_is_public_only_in_the_callers_network_has_readers_to_gain() {
+    let mut team = Team::new();
+    let ann = team.ann;
+    for key in ["a", "shared/x"] {
+        team.put(key, 1);
+    }
+    let link = team.link(ann, "shared/");
+    let in_office = v1::PolicyCondition {
+        fact: "aws:SourceIp".into(),
+        test: v1::PolicyTest::InNetwork.into(),
+        values: vec!["10.0.0.0/8".into()],
+        ..Default::default()
+    };
+    let intranet = v1::PolicyStatement { conditions: vec![in_office], ..allowing(EVERYONE, "photos/*") };
+    set_policy(&mut team, "photos", vec![intranet, allowing(EVERYONE, "photos/open/*")]);
+    let facts = v1::RequestFacts { address: vec![10, 0, 0, 1].into(), ..Default::default() };
+    let caller = team.world.viewer(ann).with_facts(facts);
+    let gains = |to| {
+        let (arrivals, start) = ([moving("a", to)], ReadersCursor::default());
+        let page = query::new_readers(&team.world.kv, &caller, Arc::new(FinalTags), &arrivals, &start);
+        page.unwrap().named.iter().map(|share| share.reader).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        ["open/a", "shared/a", "b"].map(gains),
+        [vec![Reader::Public], vec![Reader::Link(link)], vec![]]
+    );
+}
+
+#[test]
 fn ipfs_gains_what_the_bucket_would_publish() {
     let mut team = Team::new();
     let drafts = team.by_ann(bucket("drafts", 3, 0)).created_id;

@@ -171,8 +171,8 @@ fn granted(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<Vec<Share>, DfsErr
     Ok(all)
 }
 
-/// The public, and those whom the policy names. A resource such as `home/${aws:username}/*` names a user by the path. Only a
-/// manager may find out whether a name is a user's.
+/// The public, and those whom the policy names: a file can also leave a denial that singles out one member of a group. A resource
+/// such as `home/${aws:username}/*` names a user by the path. Only a manager may find out whether a name is a user's.
 fn allowed_by_rules(
     kv: &dyn KvRead,
     caller: &Viewer,
@@ -180,12 +180,12 @@ fn allowed_by_rules(
     statements: &[v1::PolicyStatement],
     arrivals: &[v1::Arrival],
 ) -> Result<BTreeSet<PrincipalId>, DfsError> {
-    let allowing = || statements.iter().filter(|one| !one.denies);
+    let allowing = statements.iter().filter(|one| !one.denies);
     let mut ids = BTreeSet::from([EVERYONE]);
-    for id in allowing().flat_map(|one| &one.principals) {
+    for id in statements.iter().flat_map(|one| &one.principals) {
         ids.insert(PrincipalId::from_slice(id)?);
     }
-    if allowing().flat_map(|one| &one.resources).any(|resource| resource.contains("${"))
+    if allowing.flat_map(|one| &one.resources).any(|resource| resource.contains("${"))
         && authorize(kv, caller, AccessRequest::Bucket(bucket, Action::Manage))?.is_allowed()
     {
         let folders = arrivals.iter().filter_map(|arrival| Some(arrival.to.rsplit_once('/')?.0));

@@ -189,16 +189,34 @@ impl<'a> Search<'a> {
         let access_list = row.access_list.clone().filter(|_| arrival.renames);
         let arrived = v1::VersionRow { access_list, ..row.clone() };
         let target = Target { version: Some(&arrived), ..Target::file(self.bucket, to) };
+        let shares: Vec<_> = shares.iter().copied().filter(|share| share.covers(to)).collect();
+        let address = &self.caller.facts().address;
+        self.compare(&file, target, &shares, address)?;
+        // A policy can open the old name to the caller's network alone. An unknown address stands for all others.
+        if file.bucket.has_access_row && !address.is_empty() {
+            self.compare(&file, target, &shares, &[])?;
+        }
+        Ok(true)
+    }
+
+    /// Notes the shares by which a reader at `address` gains.
+    fn compare(
+        &mut self,
+        file: &FileView,
+        target: Target<'_>,
+        shares: &[&'a Share],
+        address: &[u8],
+    ) -> Result<(), DfsError> {
         let tags = Arc::new(SealedFor { bucket: file.bucket.clone(), keys: Arc::clone(&self.tags) });
-        let (kv, caller) = (self.kv, self.caller);
+        let kv = self.kv;
         let viewer_of = |id: PrincipalId| -> Result<_, DfsError> {
-            Ok(caller.stand_in(kv, id)?.map(|viewer| viewer.with_tags(Arc::clone(&tags))))
+            Ok(Viewer::stand_in(kv, id, address)?.map(|viewer| viewer.with_tags(Arc::clone(&tags))))
         };
         let is_public = match viewer_of(EVERYONE)? {
-            Some(anonymous) => past_access::has_had(kv, &anonymous, &file)?,
+            Some(anonymous) => past_access::has_had(kv, &anonymous, file)?,
             None => false,
         };
-        for &share in shares.iter().filter(|share| share.covers(to)) {
+        for &share in shares {
             if self.gained.contains_key(&share.reader) {
                 continue;
             }
@@ -206,16 +224,16 @@ impl<'a> Search<'a> {
             let Some(viewer) = viewer_of(share.principal)? else { continue };
             let reads = || authorize(kv, &viewer, AccessRequest::Target(target, S3Action::GetObject));
             let gains = match &share.link {
-                _ if share.reader == Reader::Ipfs => self.publishes(&file)?,
+                _ if share.reader == Reader::Ipfs => self.publishes(file)?,
                 _ if is_public || !reads()?.is_allowed() => false,
-                Some(link) => !past_access::link_has_had(kv, &viewer, link, &file)?,
-                None => !past_access::has_had(kv, &viewer, &file)?,
+                Some(link) => !past_access::link_has_had(kv, &viewer, link, file)?,
+                None => !past_access::has_had(kv, &viewer, file)?,
             };
             if gains {
                 self.gained.insert(share.reader, share);
             }
         }
-        Ok(true)
+        Ok(())
     }
 
     fn may_put(&self, key: &str) -> Result<bool, DfsError> {
