@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use dfs_client::{ErrorCode, v1};
 use metrics::gauge;
+use tokio::sync::Notify;
 
 use super::Cluster;
 use crate::fs::FileSystem;
@@ -21,6 +22,18 @@ const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(60);
 
 /// Runs until it is dropped.
 pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
+    let is_due = Notify::new();
+    let searches = async {
+        loop {
+            is_due.notified().await;
+            fs.replace_lost_witnesses().await;
+        }
+    };
+    tokio::join!(watch(&cluster, &fs, &is_due), searches);
+}
+
+/// Notifies `has_applied` after each page.
+async fn watch(cluster: &Cluster, fs: &FileSystem, has_applied: &Notify) {
     let watch = || cluster.client.watch(&cluster.bucket, &cluster.prefix, None);
     let (mut watcher, mut is_new, mut has_failed) = (watch(), true, false);
     loop {
@@ -29,7 +42,8 @@ pub(crate) async fn follow(cluster: Cluster, fs: Arc<FileSystem>) {
                 if std::mem::take(&mut is_new) {
                     fs.restart_feed(page.cursor);
                 }
-                fs.apply_changes(&changes_in(&cluster, &page), page.cursor);
+                fs.apply_changes(&changes_in(cluster, &page), page.cursor);
+                has_applied.notify_one();
                 if !page.more {
                     fs.set_feed_live(true);
                     gauge!(FEED_LIVE).set(1.0);

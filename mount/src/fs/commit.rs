@@ -220,8 +220,8 @@ impl FileSystem {
             (inode.version, inode.position) = (committed.version, committed.position);
             // The commit has overtaken a rename.
             inode.is_relocated = false;
-            // The feed has shown this commit, which has begun a new serial, before its response came.
-            let is_echoed = inode.gone_at.take_if(|at| *at == committed.version).is_some();
+            // The name was free again, or the feed has shown this commit and its new serial before the response came.
+            let is_echoed = inode.gone_at.take_if(|at| *at <= committed.version).is_some();
             let (is_outdated, has_moved) = (inode.is_outdated, inode.path != key);
             if (is_echoed && is_copy) || (has_moved && tree.inodes.is_attached(number)) {
                 tree.inodes.rename(number, &key, committed.position);

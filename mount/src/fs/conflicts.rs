@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use dfs_client::attributes::MODE;
 use dfs_client::conflict::conflict_key;
 use dfs_client::{DfsError, ErrorCode};
 use metrics::counter;
@@ -35,6 +36,7 @@ impl FileSystem {
         };
         if let Some(expected) = expected {
             let current = self.patiently(|| self.store.stat(&key)).await?;
+            self.catch_up_to(current.as_ref().map_or(0, |current| current.arrived_at)).await;
             let current = current.filter(|current| self.is_same_file(number, current));
             if let Some(current) = current.as_ref().filter(|current| self.is_only_touched(&expected, current))
             {
@@ -43,7 +45,7 @@ impl FileSystem {
             if expected.size == 0 && is_empty {
                 if let Some(current) = current {
                     self.adopt_racer(number, &current);
-                    if state.has_own_access {
+                    if state.has_own_access || expected.version == 0 {
                         self.narrow_winner(number, &key, &current).await?;
                     }
                 }
@@ -55,14 +57,22 @@ impl FileSystem {
     }
 
     /// Whether a version is one of the inode's file. Two programs that create a name at the same time open one file on a disk. So
-    /// until its first commit an inode counts the file of a racing creator as its own, if that would have let it in.
+    /// until its first commit an inode counts the file of a racing creator as its own, if that would have let it in. A file
+    /// that a rename has brought is no such file, and neither is an upload, which has no mode.
     pub(super) fn is_same_file(&self, number: u64, object: &Object) -> bool {
-        self.tree().inodes.get(number).is_ok_and(|inode| {
+        let mut tree = self.tree();
+        let may_be_renamed = !tree.cache.is_live() && object.arrived_at != object.version;
+        let is_created = !may_be_renamed && (object.size == 0 || object.labels.metadata.contains_key(MODE));
+        tree.inodes.get(number).is_ok_and(|inode| {
             let (own, theirs) = (inode.attr, Attr::of_file(object, &self.options));
             let may_read = theirs.uid == own.uid
                 || theirs.mode & 0o004 != 0
                 || (theirs.gid == own.gid && theirs.mode & 0o040 != 0);
-            if inode.is_unborn() { theirs.kind == Kind::File && may_read } else { inode.owns(object) }
+            if inode.is_unborn() {
+                inode.gone_at.is_none() && is_created && theirs.kind == Kind::File && may_read
+            } else {
+                inode.owns(object)
+            }
         })
     }
 
@@ -74,7 +84,7 @@ impl FileSystem {
         }
     }
 
-    /// A `chmod` has waited in an empty draft that is dropped. Its order with the winner's is unknown, so it only takes rights away.
+    /// An empty draft with a mode of its own is dropped. Its order with the winner's is unknown, so it only takes rights away.
     async fn narrow_winner(&self, number: u64, key: &str, winner: &Object) -> StoreResult<()> {
         let theirs = Attr::of_file(winner, &self.options);
         let mode = self.attr(number).map_or(theirs.mode, |own| own.mode & theirs.mode);

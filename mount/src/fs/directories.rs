@@ -1,7 +1,7 @@
 //! Gives a directory's path only while it is the folder that it was. Calls in a dead one give `ESTALE`, so that a job in a folder
 //! that another client has renamed or removed neither reads nor changes the next folder of that name.
 //!
-//! The feed tells when a [`Witness`] goes, and the next call then searches for another. So a call that has read a key which is newer
+//! The feed tells when a [`Witness`] goes, and the mount then searches for another. So a call that has read a key which is newer
 //! than the feed reads the feed, and asks for the path again, before it shows or changes that key.
 
 use std::time::Instant;
@@ -99,6 +99,15 @@ impl FileSystem {
                 tree.inodes.get(number)?.witness = found;
                 return Ok(path);
             }
+        }
+    }
+
+    /// Searches for the witnesses that are due. By the next call in such a directory, all of its older keys may be gone.
+    pub async fn replace_lost_witnesses(&self) {
+        loop {
+            let Some(number) = self.tree().unwitnessed.pop_first() else { return };
+            // The next call in it gets the error, or searches again.
+            let _ = self.directory(number).await;
         }
     }
 

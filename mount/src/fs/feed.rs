@@ -145,19 +145,25 @@ impl FileSystem {
             return;
         }
         for number in tree.inodes.all_at(&change.key) {
-            let is_dirty = tree.inodes.dirty.contains_key(&number);
             let Ok(inode) = tree.inodes.get(number) else { continue };
             if change.is_delete || change.version != inode.version {
                 inode.changed_at = change.position;
             }
-            let is_news = inode.position.max(inode.version) < change.position;
-            let is_own = inode.is_file(change.serial, &change.file_id);
+            // A new file has the first position at which a change can come after it, and any put may be a racing creator's.
+            let (is_news, is_own) = if inode.is_unborn() {
+                (inode.position <= change.position, true)
+            } else {
+                (
+                    inode.position.max(inode.version) < change.position,
+                    inode.is_file(change.serial, &change.file_id),
+                )
+            };
             let is_edit = is_own && !change.is_delete && !change.is_rename;
-            if !is_news || is_edit || inode.attr.kind == Kind::Directory || inode.is_unborn() {
+            if !is_news || is_edit || inode.attr.kind == Kind::Directory {
                 continue;
             }
-            // An open of a file that lives on under another name may be under way. Its lock must not become a local one.
-            if !(is_own && change.is_delete && change.is_rename) || is_dirty || inode.opens > 0 {
+            // It lives on under another name, perhaps outside the mount, so its lock must not become a local one.
+            if !(is_own && change.is_delete && change.is_rename) || inode.is_unborn() {
                 inode.gone_at.get_or_insert(change.position);
             }
             if tree.inodes.is_attached(number) {
@@ -179,8 +185,10 @@ impl FileSystem {
                 continue;
             }
             witness.note(change, renamed_to, gaps);
-            if key.is_empty() && witness.status == WitnessStatus::Removed {
-                self.invalidate(tree, path);
+            match witness.status {
+                WitnessStatus::Removed if key.is_empty() => self.invalidate(tree, path),
+                WitnessStatus::Removed => _ = tree.unwitnessed.insert(number),
+                WitnessStatus::Watched(_) | WitnessStatus::Unwatched => {}
             }
         }
     }

@@ -31,7 +31,7 @@ mod superseded;
 mod temporary;
 mod versions;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::SyncSender;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -88,6 +88,8 @@ struct Tree {
     locks: locks::Locks,
     /// The paths that this mount is deleting or renaming.
     removals: Vec<String>,
+    /// The directories without a marker whose witnesses the feed has shown to be removed.
+    unwitnessed: BTreeSet<u64>,
     /// Since when inodes may have attributes that wait for a rename. Each counts as a lookup.
     unsent: BTreeMap<u64, Instant>,
     /// The changes up to here are applied.
@@ -165,6 +167,7 @@ impl FileSystem {
                 moves: moves::Moves::default(),
                 locks: locks::Locks::default(),
                 removals: Vec::new(),
+                unwitnessed: BTreeSet::new(),
                 unsent: BTreeMap::new(),
                 feed_cursor: 0,
             }),

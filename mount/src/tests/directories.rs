@@ -80,6 +80,19 @@ async fn a_directory_outlives_its_witness_while_an_older_key_stays() {
 }
 
 #[tokio::test]
+async fn an_idle_directory_outlives_a_rotation_of_all_its_files() {
+    let (model, one, _) = site(&["d/0", "d/1"]).await;
+    let directory = one.find("d").await.unwrap();
+    for oldest in 0..5 {
+        model.put(&format!("d/{}", oldest + 2), b"", &Labels::default());
+        model.delete(&format!("d/{oldest}"));
+        one.follow();
+        one.fs.replace_lost_witnesses().await;
+    }
+    one.fs.lookup(directory, "6").await.unwrap();
+}
+
+#[tokio::test]
 async fn a_witness_may_be_rewritten_or_renamed_inside_its_directory() {
     let (model, one, other) = site(&["d/a"]).await;
     let (directory, theirs) = (one.find("d").await.unwrap(), other.find("d").await.unwrap());

@@ -7,7 +7,7 @@ use super::failures::conflict_copy;
 use super::locks::TAKEN;
 use super::{Model, Mounted, NEW, Open};
 use crate::error::Errno;
-use crate::fs::{Access, AttrChange};
+use crate::fs::{Access, AttrChange, NewNode};
 use crate::inodes::ROOT;
 use crate::store::Labels;
 use crate::store::LockMode::{Exclusive, Shared};
@@ -173,6 +173,38 @@ async fn a_race_undoes_no_chmod() {
         (model.content("g"), &*model.object("g").labels.metadata["mode"]),
         (b"secret".to_vec(), "100600")
     );
+}
+
+#[tokio::test]
+async fn a_creator_adopts_no_file_that_a_rename_or_an_upload_has_brought() {
+    for (is_renamed, is_live) in [(true, true), (true, false), (false, true)] {
+        let (model, one, other) = site(false, b"").await;
+        other.put("old", b"precious").await.unwrap();
+        one.fs.set_feed_live(is_live);
+        let file = one.create("new", false).await.unwrap();
+        if is_renamed {
+            other.fs.rename((ROOT, "old"), (ROOT, "new"), true).await.unwrap();
+        } else {
+            model.put("new", b"precious", &Labels::default());
+        }
+        one.flock(file, Exclusive).await.unwrap();
+        one.write(file, 0, b"XX").await;
+        assert_eq!(one.close(file).await, Err(ESTALE));
+        assert_eq!((model.content("new"), conflict_copy(&model)), (b"precious".to_vec(), b"XX".to_vec()));
+    }
+}
+
+#[tokio::test]
+async fn the_file_of_two_creators_has_the_narrower_mode() {
+    let (model, one, other) = site(false, b"").await;
+    let (stat, handle) = one.fs.create(ROOT, "new", NewNode { mode: 0o600, ..NEW }, false).await.unwrap();
+    other.put("new", b"hi").await.unwrap();
+    let file = Open(stat.number, handle);
+    one.flock(file, Exclusive).await.unwrap();
+    one.fs.append(file.0, file.1, b" secret").await.unwrap();
+    one.close(file).await.unwrap();
+    assert_eq!(model.content("new"), b"hi secret");
+    assert_eq!(model.object("new").labels.metadata["mode"], "100600");
 }
 
 #[tokio::test]
