@@ -86,7 +86,12 @@ fn below_level_10_the_expiry_shows_whether_a_version_is_missing() {
         for keep_ms in [0, DAY_MS] {
             world.ok(ann, keep(keep_ms));
             let gap = succession(&world, &one, three.version);
-            assert_eq!(gap, v1::Succession::default(), "{} is gone", two.version);
+            assert_eq!(
+                gap,
+                v1::Succession { may_be_renamed: level == RELEASE_0_8, ..Default::default() },
+                "{} is gone",
+                two.version
+            );
         }
         let four = world.ok(ann, put_inline(&id, "a", b"4"));
         let deleted = world.ok(ann, delete(&id, "a"));
