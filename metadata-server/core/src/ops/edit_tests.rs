@@ -211,6 +211,24 @@ fn the_entry_of_a_writer_holds_only_while_the_writer_may_put_the_key() {
     }
 }
 
+/// The version is then the manager's, which made a plain grant of the entry.
+#[test]
+fn the_entry_of_a_writer_stays_one_if_a_manager_completes_the_upload() {
+    for (level, outlasts) in [(RELEASE_0_11, true), (RELEASE_0_12, false)] {
+        let mut case = public_file(level);
+        let (ann, bob) = (case.ann, case.bob);
+        let Kind::BeginUpload(c) = begin(&case.world, bob, &case.photos, "film", 3) else { unreachable!() };
+        let (film, sealed_root) = (c.upload_id.clone(), vec![6; 50].into());
+        let begun = Kind::BeginUpload(v1::BeginUpload { multipart: true, sealed_root, ..c });
+        assert_eq!(case.s3(bob, "private", begun), None);
+        assert_eq!(case.s3(ann, "", commit(&film, 0)), None);
+        case.world.ok(ann, share("photos", bob, Actions::NONE.with(Action::Write)));
+        assert_eq!(case.reads(bob, "film"), Ok(()));
+        case.world.ok(ann, share("photos", bob, Actions::NONE));
+        assert_eq!(case.reads(bob, "film").is_ok(), outlasts);
+    }
+}
+
 #[test]
 fn the_entry_of_a_writer_does_not_outlast_the_edit_of_another() {
     let mut case = uploaded_by_bob(RELEASE_0_12);

@@ -10,7 +10,7 @@ use dfs_proto::v1::{ListedRight, ObjectOwnership};
 use dfs_types::limits::MAX_FILES_OF_STRANGERS;
 use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
-use super::features::{RELEASE_0_5, RELEASE_0_7};
+use super::features::{RELEASE_0_5, RELEASE_0_7, RELEASE_0_12};
 use crate::authz::lists::{self, ListTarget};
 use crate::authz::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
@@ -143,11 +143,14 @@ pub(crate) fn asked_before(
     bucket: &v1::BucketRow,
     upload: &v1::UploadRow,
 ) -> Result<Option<v1::AccessList>, Fault> {
-    if let Some(list) = &upload.access_list {
-        check_grantees(ctx, bucket, &rules(ctx, bucket)?, list)?;
-        given(ctx, Target { goes_on: true, ..Target::file(bucket, &upload.key) }, list, &upload.owner)?;
+    let Some(mut list) = upload.access_list.clone() else { return Ok(None) };
+    check_grantees(ctx, bucket, &rules(ctx, bucket)?, &list)?;
+    given(ctx, Target { goes_on: true, ..Target::file(bucket, &upload.key) }, &list, &upload.owner)?;
+    // A manager may complete the upload of another user, whose entry must remain that of the writer.
+    if list.owner.is_empty() && upload.owner != ctx.caller.to_vec() && ctx.feature_level()? >= RELEASE_0_12 {
+        list.owner = upload.owner.clone();
     }
-    Ok(upload.access_list.clone())
+    Ok(Some(list))
 }
 
 const ONLY_MANAGERS: &str = "only those who manage the bucket can open files in it to others";
