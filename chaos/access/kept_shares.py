@@ -115,6 +115,37 @@ def links_that_end_with_their_makers_access_are_named(users):
     assert f"of {users.names['editor']} to {bucket.address('p/x')}" in said, said
 
 
+def links_that_end_with_a_grant_a_policy_or_a_group_are_named(users):
+    bucket, viewer = Bucket(users, "default"), users.names["viewer"]
+    bucket.put("owner", "p/x")
+    folder, group = bucket.address("p/"), f"{bucket.name}-group"
+    allow = {"Effect": "Allow", "Principal": {"AWS": f"arn:aws:iam:::user/{viewer}"}}
+    allow["Action"] = ["s3:GetObject", "s3:ListBucket"]
+    allow["Resource"] = [f"arn:aws:s3:::{bucket.name}{keys}" for keys in ["", "/*"]]
+    Path("allow.json").write_text(json.dumps({"Statement": [allow]}))
+    dfsctl(f"group add {group}", code=0)
+    dfsctl(f"bucket share {bucket.name} {group} --read", code=0)
+    staying = link_to(users, "editor", bucket.address("p/x"))
+    unnamed = []
+    for give, take in [
+        (f"share grant --read {folder} {viewer}", f"share revoke {folder} {viewer}"),
+        (f"bucket policy {bucket.name} --set allow.json", f"bucket policy {bucket.name} --clear"),
+        (f"group join {group} {viewer}", f"group leave {group} {viewer}"),
+        (f"group join {group} {viewer}", f"group rm {group}"),
+    ]:
+        dfsctl(give, code=0)
+        links = [link_to(users, "viewer", bucket.address("p/x")) + "/x", link_to(users, "viewer", folder) + "/x"]
+        said = dfsctl(take, code=0).stderr
+        assert [users.get(link) for link in links] == [None, None], take
+        if sorted(re.findall(r"ended the share link \S+ of (\S+) to \S+/t/(\S+)", said)) != [
+            (viewer, "p/"),
+            (viewer, "p/x"),
+        ]:
+            unnamed.append((take, said))
+    assert not unnamed, unnamed
+    assert users.get(f"{staying}/x")
+
+
 CASES = {
     case.__name__: case
     for case in [
@@ -122,6 +153,7 @@ CASES = {
         dfsctl_finishes_a_stopped_move,
         the_console_finishes_a_stopped_move,
         links_that_end_with_their_makers_access_are_named,
+        links_that_end_with_a_grant_a_policy_or_a_group_are_named,
     ]
 }
 

@@ -14,11 +14,10 @@ use crate::access_level::{Share, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::erasure_choice::ErasureChoice;
-use crate::file::folder_links::LinkReport;
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
-use crate::link::links_json;
+use crate::lost_links::{self, LinkScope};
 use crate::notifications::{self, NotifyArgs};
 use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quota, table};
 
@@ -377,6 +376,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             show_changed(&bucket, context)
         }
         BucketCommand::Policy { bucket, set, clear } => {
+            let mut ended = json!([]);
             if set.is_some() || clear {
                 let policy = match &set {
                     Some(file) => read_policy(file)?,
@@ -385,13 +385,16 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 let setting = v1::AccessSetting::Policy.into();
                 let name = bucket.clone();
                 let wanted = v1::SetBucketAccessRequest { name, setting, policy, ..Default::default() };
+                let links = LinkScope::Folder(format!("/{bucket}/")).watch(&client).await;
                 client.set_bucket_access(wanted).await?;
+                ended = links.name_ended(&client, context.output).await;
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;
             for warning in crate::policy_warnings::of(&policy) {
                 context.output.warning(warning);
             }
-            let value = json!({ "name": bucket, "policy": (!policy.is_empty()).then_some(&policy) });
+            let text = (!policy.is_empty()).then_some(&policy);
+            let value = json!({ "name": bucket, "policy": text, "ended_links": ended });
             context.output.result(&value, || {
                 if policy.is_empty() {
                     context.output.note(format!("{bucket} has no policy"));
@@ -500,11 +503,7 @@ fn show_changed(bucket: &v1::Bucket, context: &Context) -> Result<(), CliError> 
 
 /// Those whose makers have lost their access by this change. Returns them as JSON.
 fn name_ended_links(bucket: &v1::Bucket, context: &Context) -> Value {
-    let mut links = LinkReport::default();
-    links.record(bucket.ended_shares.as_deref().cloned().unwrap_or_default());
-    links.ended_lines().iter().for_each(|line| context.output.note(line));
-    links.warn(context.output);
-    json!(links_json(&links.ended))
+    lost_links::name(bucket.ended_shares.as_deref().cloned().unwrap_or_default(), context.output)
 }
 
 fn show_with(

@@ -10,6 +10,7 @@ use crate::access_level::actions_name;
 use crate::file::address::Address;
 use crate::file::interrupted::quoted;
 use crate::file::not_found::is_directory;
+use crate::lost_links::LinkScope;
 use crate::{CliError, Context, format, table};
 
 #[derive(clap::Subcommand, Debug)]
@@ -73,19 +74,23 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
     match command {
         GrantCommand::Grant { folder, with, level } => {
             let folder = Address::parse(&folder)?;
+            let links = LinkScope::Folder(folder.folder()).watch(client).await;
             let response = client.share_folder(&folder.folder(), &with, level.actions().bits()).await?;
             let grant = response.grant.unwrap_or_default();
+            let mut value = grant_json(&grant);
+            value["ended_links"] = links.name_ended(client, context.output).await;
             if !is_directory(client, &folder).await.unwrap_or(true) {
                 let note = format!("no file is in dfs:/{} yet: what is put there will be shared", grant.path);
                 context.output.note(format::printable(&note));
             }
-            context.output.result(&grant_json(&grant), || {
+            context.output.result(&value, || {
                 let level = actions_name(grant.actions);
                 format::printable(&format!("shared dfs:/{} with {}: {level}", grant.path, grant.name))
             })
         }
         GrantCommand::Revoke { folder, with } => {
             let folder = Address::parse(&folder)?;
+            let links = LinkScope::Folder(folder.folder()).watch(client).await;
             let response = client.share_folder(&folder.folder(), &with, 0).await?;
             let grant = response.grant.unwrap_or_default();
             if !response.changed {
@@ -97,9 +102,9 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
                 )));
             }
             held_revocation::warn(response.position, context.output);
-            context
-                .output
-                .result(&grant_json(&grant), || format::printable(&format!("ended {}", describe(&grant))))
+            let mut value = grant_json(&grant);
+            value["ended_links"] = links.name_ended(client, context.output).await;
+            context.output.result(&value, || format::printable(&format!("ended {}", describe(&grant))))
         }
         GrantCommand::Grants { folder } => {
             let grants = client.folder_grants(&Address::parse(&folder)?.folder()).await?;

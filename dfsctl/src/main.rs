@@ -24,6 +24,7 @@ mod lifecycle;
 mod link;
 mod link_policy;
 mod login;
+mod lost_links;
 mod markdown;
 mod mirror;
 mod moment;

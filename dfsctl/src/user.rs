@@ -9,6 +9,7 @@ use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::key_file::KeyFile;
+use crate::lost_links::LinkScope;
 use crate::{CliError, Context, format, invitation, password, quota, table};
 
 /// Make, show, change and remove users
@@ -134,7 +135,9 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
         }
         UserCommand::Show { name } => show(&client, &client.principal(&name).await?, context).await,
         UserCommand::Set { name, role } => {
+            let links = LinkScope::Makers(vec![name.clone()]).watch(&client).await;
             let user = client.set_principal(&name, Some(role.into()), None).await?;
+            links.name_ended(&client, context.output).await;
             show(&client, &user, context).await
         }
         UserCommand::Disable { name } => {
@@ -347,7 +350,15 @@ pub(crate) async fn run_group(args: GroupArgs, context: &Context) -> Result<(), 
         }
         GroupCommand::Join { group, users } => change(&client, &group, &users, true, context).await,
         GroupCommand::Leave { group, users } => change(&client, &group, &users, false, context).await,
-        GroupCommand::Rm { name, countdown } => remove(&client, &name, countdown, context).await,
+        GroupCommand::Rm { name, countdown } => {
+            // Who may not list the users may not remove a group, and gets the refusal of that.
+            let users = client.principals().await.unwrap_or_default();
+            let members = users.into_iter().filter(|user| user.groups.contains(&name));
+            let links = LinkScope::Makers(members.map(|user| user.name).collect()).watch(&client).await;
+            remove(&client, &name, countdown, context).await?;
+            links.name_ended(&client, context.output).await;
+            Ok(())
+        }
     }
 }
 
@@ -359,7 +370,10 @@ async fn change(
     context: &Context,
 ) -> Result<(), CliError> {
     for user in users {
+        let leaving = Vec::from_iter((!member).then(|| user.clone()));
+        let links = LinkScope::Makers(leaving).watch(client).await;
         let done = client.set_membership(group, user, member).await?;
+        links.name_ended(client, context.output).await;
         held_revocation::warn(done.position, context.output);
     }
     let word = if member { "in the group" } else { "no longer in the group" };
