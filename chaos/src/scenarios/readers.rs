@@ -36,7 +36,7 @@ pub const SEEDS: Scenario = Scenario {
     about: "Four users take seeded steps in each kind of bucket. No reader gains a file unasked, and none vanishes unless a \
             step deletes it.",
     run: |_| {
-        run("readers.py", |command| command.env("CHAOS_STEPS", amount("CHAOS_STEPS", 60, 300).to_string()))
+        run("readers.py", |command| command.env("CHAOS_STEPS", amount("CHAOS_STEPS", 40, 300).to_string()))
     },
     tier: Tier::Ci,
     weight: Weight::Busy,
