@@ -97,6 +97,68 @@ def a_restore_says_how_cids_come_back(users):
         expect(users, served=cids)
 
 
+def a_restore_names_the_cids_that_its_deletes_stop(users):
+    bucket = Bucket(users, "versioned")
+    cids = [*put(bucket, "p/x"), bucket.publish("owner", "p/").cid]
+    bucket.mark("owner")
+    assert bucket.mv("owner", "p/", "q/").is_done
+    said = bucket.rewind("owner", "/", delete=True).said
+    expect(users, gone=cids)
+    assert all(cid in said for cid in cids), said
+    for command in re.findall("`dfsctl (ipfs publish [^`]*)`", said):
+        users.dfsctl("owner", "", *shlex.split(command), code=0)
+    expect(users, served=cids)
+
+
+def removing_a_delete_marker_brings_no_cid_back(users):
+    bucket, s3 = Bucket(users, "versioned"), users.s3["owner"]
+    put(bucket, "p/x")
+    cid = bucket.publish("owner", "p/x").cid
+    marker = s3.delete_object(Bucket=bucket.name, Key="t/p/x")["VersionId"]
+    s3.delete_object(Bucket=bucket.name, Key="t/p/x", VersionId=marker)
+    expect(users, gone=[cid])
+    assert bucket.publish("owner", "p/x").cid == cid
+    until("the CID's return", lambda: is_served(users, cid), seconds=GONE_SECONDS)
+
+
+def unpublishing_a_file_ends_what_its_backup_has(users):
+    for kind in ["default", "versioned", "keep-0"]:
+        bucket = Bucket(users, kind)
+        put(bucket, "p/x")
+        older = bucket.publish("owner", "p/x").cid
+        with bucket.mounted("owner", "p/x") as file:
+            file.rename(f"{file}~")
+            file.write_text(bucket.new_token())
+        cids = [older, bucket.publish("owner", "p/x").cid]
+        expect(users, served=cids)
+        assert bucket.unpublish("owner", "p/x").is_done
+        expect(users, gone=cids)
+
+
+def s3_copies_publish_only_what_is_new_to_the_bucket(users):
+    """By parts, and with another checksum, the gateway uploads the content again."""
+    bucket, other, s3 = Bucket(users, "versioned"), Bucket(users, "default"), users.s3["owner"]
+    homes = {"within": bucket, "foreign": other}
+    for home in homes.values():
+        put(home, "small")
+        s3.put_object(Bucket=home.name, Key="t/large", Body=home.new_token().encode().ljust(9_000_000))
+    assert bucket.autopublish("owner").is_done
+    for name, home in homes.items():
+        s3.copy({"Bucket": home.name, "Key": "t/large"}, bucket.name, f"t/{name}-parts")
+        for key in ["small", "large"]:
+            source = f"{home.name}/t/{key}"
+            s3.copy_object(CopySource=source, Bucket=bucket.name, Key=f"t/{name}-{key}", ChecksumAlgorithm="SHA1")
+
+    def published():
+        listed = result_of(users.dfsctl("owner", "--output json publications", bucket.address("/"), code=0))
+        return {one["path"].rpartition("/")[2] for one in listed["publications"]}
+
+    # The queue is in the order of the writes, and these came last.
+    foreign = {"foreign-parts", "foreign-small", "foreign-large"}
+    until("the publications", lambda: published() >= foreign, seconds=30)
+    assert published() == foreign, published()
+
+
 def a_pin_of_purged_content_has_failed(users):
     def states(cid):
         pins = result_of(users.dfsctl("owner", "--output json ipfs pin ls", code=0))["pins"]
@@ -122,6 +184,10 @@ CASES = {
         older_cids_follow_a_move,
         the_listing_of_a_purged_subfolder_ends,
         a_restore_says_how_cids_come_back,
+        a_restore_names_the_cids_that_its_deletes_stop,
+        removing_a_delete_marker_brings_no_cid_back,
+        unpublishing_a_file_ends_what_its_backup_has,
+        s3_copies_publish_only_what_is_new_to_the_bucket,
         a_pin_of_purged_content_has_failed,
     ]
 }

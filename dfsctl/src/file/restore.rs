@@ -154,7 +154,9 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let arrivals = restored.map(copy_of).map(new_readers::of_copy).collect();
     new_readers::confirm(&client, arrivals, "restore", !args.allow_shared && !args.dry_run, context.output)
         .await?;
-    let sources = report.files.iter().map(copy_of).filter_map(|copy| Some((copy.to, copy.from_version?)));
+    let changing =
+        report.files.iter().filter(|file| matches!(file.action, Action::Restored | Action::Deleted));
+    let sources = changing.map(copy_of).map(|copy| (copy.to, copy.from_version));
     let stopped = StoppedCids::find(&client, &named, &sources.collect()).await;
     let bar = Bar::follow(context.output, &progress, total);
     let to_copy: Vec<RestoredFile> = report.files.extract_if(.., |file| needs_copy(file)).collect();

@@ -14,7 +14,8 @@ use crate::rules::forms::{self, Check, invalid};
 use crate::rules::manifests::change_versions;
 use crate::rules::versions::{Target, policy_for};
 use crate::rules::{
-    access_lists, buckets, edits, features, imports, locks, tags, upload_links, uploads, versioning,
+    access_lists, buckets, edits, features, imports, locks, publishing, tags, upload_links, uploads,
+    versioning,
 };
 
 pub(super) fn check(c: &v1::CommitUpload) -> Check {
@@ -102,7 +103,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
         key: &upload.key,
         file_id: FileId::from_slice(&upload.file_id)?,
         spare_id: FileId(id.0),
-        may_publish: true,
+        may_publish: !upload.has_copied_part && !publishing::is_copied_within(ctx, &bucket)?,
         if_version: c.if_version,
         edit: c.edit.as_deref(),
     };

@@ -3,10 +3,11 @@
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::PrincipalId;
 use dfs_types::limits::{MAX_UNPUBLISHED_AT_ONCE, PUBLISHED_PAGE_BYTES};
+use dfs_types::{BucketId, PrincipalId};
 use ipfs_format::{Digest, Entry, Profile, fingerprint, sha256};
 
+use super::access_list_tests::by_s3;
 use super::published_tests::{found, publish};
 use crate::query;
 use crate::rules::features::{RELEASE_0_11, RELEASE_0_12};
@@ -354,6 +355,59 @@ fn only_new_content_is_queued() {
     let foreign = site.ok(put_inline(&other, "a", b"one"));
     let copied = site.ok(copy(&foreign.file_id, foreign.version, &site.id, "z")).version;
     assert_eq!(site.queue(), [copied], "it is new to this bucket");
+}
+
+#[test]
+fn a_copy_that_a_gateway_rewrites_is_queued_only_from_another_bucket() {
+    for (source, is_queued) in
+        [("site/a", false), ("/%73ite%2Fa", false), ("site2/a", true), ("other/site/a", true)]
+    {
+        let mut site = Site::new(RELEASE_0_12, v1::Versioning::On);
+        site.set(v1::SetBucket { publish: Some(PROFILE.number()), ..Default::default() });
+        let put = by_s3(site.ann, &[("x-amz-copy-source", source)], put_inline(&site.id, "b", b"one"));
+        assert_eq!(site.world.command(put).error, None);
+        assert_eq!(site.queue().len(), usize::from(is_queued), "{source}");
+    }
+}
+
+#[test]
+fn a_name_ends_what_its_backup_has_taken_along() {
+    let of_backups = |site: &Site, who, key| {
+        let id = BucketId::from_slice(&site.id).unwrap();
+        let (found, queued) =
+            query::publications_of_backups(&site.world.kv, &site.world.viewer(who), id, key, 9).unwrap();
+        (found.len(), queued)
+    };
+    for mut site in Site::both(RELEASE_0_12) {
+        let bob = site.world.user("bob");
+        site.add("x", "a");
+        site.add("x", "b");
+        site.rename("x", "x~");
+        site.add("x", "c");
+        site.add("y~", "d");
+        assert_eq!(of_backups(&site, site.ann, "x"), (2, vec![]));
+        assert_eq!(of_backups(&site, bob, "x"), (0, vec![]));
+        assert_eq!(of_backups(&site, site.ann, "y"), (0, vec![]), "it never was a backup");
+        site.set(v1::SetBucket { publish: Some(PROFILE.number()), ..Default::default() });
+        site.put("z");
+        let backup = site.rename("z", "z~");
+        assert_eq!(of_backups(&site, site.ann, "z"), (0, vec![backup]));
+    }
+}
+
+#[test]
+fn from_level_12_on_removing_a_delete_marker_brings_no_cid_back() {
+    for (level, served) in [(RELEASE_0_11, "ab"), (RELEASE_0_12, "")] {
+        let mut site = Site::new(level, v1::Versioning::On);
+        site.add("x", "a");
+        site.add("x", "b");
+        let marker = site.ok(delete(&site.id, "x")).version;
+        let Kind::DeleteFile(c) = delete(&site.id, "x") else { unreachable!() };
+        site.ok(Kind::DeleteFile(v1::DeleteFile { version: Some(marker), ..c }));
+        assert_eq!(site.served(), served);
+        site.publish("x", "b", true);
+        assert!(site.serves(root("b")));
+    }
 }
 
 /// Members of the last release must write the same rows.

@@ -13,7 +13,9 @@ use crate::rows::pages::Entry;
 use crate::rows::uploads::Uploads;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::versions::Target;
-use crate::rules::{access_lists, buckets, edits, features, imports, locks, tags, upload_links, versioning};
+use crate::rules::{
+    access_lists, buckets, edits, features, imports, locks, publishing, tags, upload_links, versioning,
+};
 
 /// Room for one secret, nonce and tag.
 const MAX_SEALED_PAGE: usize = 128;
@@ -88,7 +90,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutInline) -> OpResult {
         key: &c.key,
         file_id: FileId::from_slice(&c.file_id)?,
         spare_id: FileId(id.0),
-        may_publish: true,
+        may_publish: !publishing::is_copied_within(ctx, &bucket)?,
         if_version: c.if_version,
         edit: c.edit.as_deref(),
     };

@@ -10,7 +10,7 @@ use crate::rows::parts::Parts;
 use crate::rows::uploads::{Uploads, UploadsByActivity};
 use crate::rules::features::RELEASE_0_8;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{buckets, uploads};
+use crate::rules::{buckets, publishing, uploads};
 
 pub(super) fn check(c: &v1::PutPart) -> Check {
     forms::id(&c.upload_id, "upload id")?;
@@ -34,13 +34,18 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutPart) -> OpResult {
     if whole.chunks > 0 {
         return refuse(ErrorCode::FailedPrecondition, "the multipart upload is being completed");
     }
-    buckets::to_go_on(ctx, &upload.bucket_id, &upload.key)?;
+    let (_, bucket) = buckets::to_go_on(ctx, &upload.bucket_id, &upload.key)?;
     if (c.chunks, c.size) != (upload.chunks, upload.bytes) {
         let message = format!(
             "the part should have {} chunks and {} bytes, the pages have {} and {}",
             c.chunks, c.size, upload.chunks, upload.bytes
         );
         return refuse(ErrorCode::ManifestMismatch, message);
+    }
+    // Also in a bucket that publishes nothing now, because it may begin to before the upload is completed.
+    if !whole.has_copied_part && publishing::is_copied_within(ctx, &bucket)? {
+        whole.has_copied_part = true;
+        ctx.put::<Uploads>(&whole_id, &whole);
     }
     let key = (whole_id, c.number);
     if let Some(old) = ctx.get::<Parts>(&key)? {
@@ -164,6 +169,34 @@ mod tests {
         assert_eq!(world.chunk(ann, 4).unwrap().wanted, 2);
         let late = begin_as(&world, ann, &photos, |c| c.part_of = whole.clone());
         world.fails(ann, late, ErrorCode::UploadNotFound);
+    }
+
+    #[test]
+    fn a_part_that_was_copied_within_the_bucket_keeps_the_file_from_being_published() {
+        use crate::ops::access_list_tests::by_s3;
+        use crate::rules::features::{RELEASE_0_11, RELEASE_0_12};
+
+        for (level, source, is_queued) in [
+            (RELEASE_0_12, "photos/a", false),
+            (RELEASE_0_12, "photos2/a", true),
+            (RELEASE_0_11, "photos/a", true),
+        ] {
+            let (mut world, ann, photos) = World::at_level(level).and_nodes(&["a", "b"], 2);
+            let begun = begin_as(&world, ann, &photos, multipart);
+            let whole = world.ok(ann, begun).created_id;
+            let copied = part(&mut world, ann, &photos, &whole, 1, &[1]);
+            assert_eq!(world.command(by_s3(ann, &[("x-amz-copy-source", source)], copied)).error, None);
+            let sent = part(&mut world, ann, &photos, &whole, 2, &[2]);
+            world.ok(ann, sent);
+            let publish = Some(v1::DagProfile::UnixfsV02015.into());
+            world.ok(
+                ann,
+                Kind::SetBucket(v1::SetBucket { name: "photos".into(), publish, ..Default::default() }),
+            );
+            world.ok(ann, referenced(&whole, &[1, 2]));
+            let version = world.ok(ann, commit(&whole, 2)).version;
+            assert_eq!(query::is_to_publish(&world.kv, version).unwrap(), is_queued, "{level} {source}");
+        }
     }
 
     /// Two clients complete the upload at once, each with a list of its own.

@@ -148,9 +148,9 @@ pub use principals::{
 pub use public_files::{PublicPage, public_files};
 pub use published::{
     Numbered, PlaceOfRoot, PublishedBlock, WaitingPage, can_publish, find_published, has_name, is_current,
-    is_to_publish, publication, publication_gives, publications_below, publications_of_file,
-    publications_of_root, publications_page, publishing_refusal, stored_key, to_unpublish, waiting_below,
-    waiting_to_publish,
+    is_to_publish, publication, publication_gives, publications_below, publications_of_backups,
+    publications_of_file, publications_of_root, publications_page, publishing_refusal, stored_key,
+    to_unpublish, waiting_below, waiting_to_publish,
 };
 pub use read::{Window, WindowChunk, inline, window};
 pub use row_budget::RowBudget;

@@ -12,7 +12,7 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
 use sha2::{Digest as _, Sha256};
 
 use super::FileView;
-use super::folder_blocks::{BYTES_OF_LOOK, MAX_WITNESS_LOOKS, PublishedFolder};
+use super::folder_blocks::{BYTES_OF_LOOK, MAX_WITNESS_LOOKS, PublishedFolder, renamed_position};
 use crate::authz::{AccessRequest, Action, Authorized, Horizon, S3Action, Target, Viewer, authorize};
 use crate::kv::KvRead;
 use crate::rights::Operation;
@@ -28,6 +28,7 @@ use crate::rows::{self, Kind, RowError, Tail};
 use crate::rules::published::is_complete;
 use crate::rules::published_data::published_data;
 use crate::rules::publishing::{self, Waiting, is_refused, is_there, waiting, why_closed};
+use crate::rules::{saves, versions};
 
 /// The search for a folder's files counts so much less than a look at a publication that each publisher gets a turn.
 const WITNESS_LOOKS_PER_LOOK: usize = 4 * MAX_WITNESS_LOOKS * MAX_SAME_PUBLISHERS / MAX_SAME_BLOCKS;
@@ -214,6 +215,55 @@ pub fn publications_of_file(
     let page = rows::scan::<PublicationsByFile>(kv, &file.file_id, None, limit)?;
     let row_of = |((_, _, number), ())| Ok((number, rows::must_get::<Publications>(kv, &number)?));
     page.into_iter().map(row_of).collect()
+}
+
+/// What an editor's backups of `key` have taken along, as far as the viewer may end it: publications, and versions that are to be
+/// published. Together they are at most `most`. Any rename to such a name counts, because a file in doubt must not stay public.
+pub fn publications_of_backups(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: BucketId,
+    key: &str,
+    most: usize,
+) -> Result<(Vec<Numbered>, Vec<u64>), DfsError> {
+    let (mut found, mut queued) = (Vec::new(), Vec::new());
+    for name in saves::backup_names(key) {
+        let Some(head) = rows::get::<Heads>(kv, &(bucket, Tail(name.clone())))? else { continue };
+        let file = versions::file_of(&head)?;
+        let is_backup = |version| {
+            rows::get::<Versions>(kv, &(file, Newest(version)))
+                .map(|row| row.is_some_and(|row| row.is_backup))
+        };
+        let current = v1::PublicationRow {
+            bucket_id: bucket.to_vec().into(),
+            file_id: head.file_id,
+            version: head.version,
+            key: name.clone(),
+            ..Default::default()
+        };
+        if is_to_publish(kv, head.version)?
+            && is_backup(head.version)?
+            && may_unpublish(kv, viewer, &current)?
+        {
+            queued.push(head.version);
+        }
+        let page = rows::scan::<PublicationsByFile>(kv, &file, None, MAX_LIST_ROWS_EXAMINED as usize)?;
+        for ((_, _, number), ()) in page {
+            if found.len() >= most {
+                break;
+            }
+            let one = (number, rows::must_get::<Publications>(kv, &number)?);
+            if one.1.key == name
+                && (renamed_position(kv, &one)? != 0 || is_backup(one.1.version)?)
+                && may_unpublish(kv, viewer, &one.1)?
+            {
+                found.push(one);
+            }
+        }
+    }
+    queued.truncate(most);
+    found.truncate(most - queued.len());
+    Ok((found, queued))
 }
 
 /// A place in the list of publications with one root: the number that the index has for a publisher, and a publication. The default is the

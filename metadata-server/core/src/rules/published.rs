@@ -278,6 +278,22 @@ pub(crate) fn end_deleted(ctx: &mut Ctx<'_>, file: FileId) -> Result<(), RowErro
     Ok(())
 }
 
+/// This command removes the delete marker of a file, and an older version is current again. As after any restore, its CIDs stay stopped.
+pub(super) fn keep_stopped(ctx: &mut Ctx<'_>, file: FileId) -> Result<(), RowError> {
+    if ctx.feature_level()? < RELEASE_0_12 {
+        return Ok(());
+    }
+    if rows::scan::<PublicationsByFile>(ctx.kv(), &file, None, MAX_FOLLOWING + 1)?.len() > MAX_FOLLOWING {
+        // One command cannot end so many. This stops them all, at the price of the file's links, as a put does.
+        let row = ctx.must_get::<Files>(&file)?;
+        ctx.put::<Files>(&file, &v1::FileRow { since: ctx.position, ..row });
+    }
+    for (publication, row) in of_file(ctx.kv(), file, MAX_FOLLOWING)? {
+        end(ctx, publication, &row)?;
+    }
+    Ok(())
+}
+
 /// The content of a version has become one of another file in the same bucket, and its publications go along.
 pub(crate) fn move_version(
     ctx: &mut Ctx<'_>,

@@ -8,7 +8,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{
     DIGEST_BYTES, KIB, MAX_BLOCKS_IN_PAGE, MAX_FOLDER_BLOCK_BYTES, MIB, PUBLISHED_PAGE_BYTES,
 };
-use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
+use dfs_types::{BucketId, DfsError, ErrorCode, FileId, percent};
 
 use super::access_lists::NO_STRANGERS;
 use super::buckets;
@@ -25,6 +25,8 @@ use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::published::ToPublish;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError, Tail};
+
+const COPY_SOURCE: &str = "x-amz-copy-source";
 
 pub(crate) fn check_profile(profile: i32) -> Check {
     match v1::DagProfile::try_from(profile) {
@@ -135,6 +137,16 @@ pub(crate) fn queues_copy(
         }
     }
     Ok(false)
+}
+
+/// Whether a gateway has read the content that this command brings from the same bucket, for an S3 copy. The request's facts do not
+/// name the source's version, so nothing shows that the content is public. Always false below feature level 12.
+pub(crate) fn is_copied_within(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<bool, RowError> {
+    let sources = ctx.facts().headers.iter().filter(|header| header.name == COPY_SOURCE);
+    let is_within = sources.filter_map(|header| percent::decode(&header.value)).any(|source| {
+        source.trim_start_matches('/').split_once('/').is_some_and(|(name, _)| name == bucket.name)
+    });
+    Ok(is_within && ctx.feature_level()? >= RELEASE_0_12)
 }
 
 /// Refused unless the caller may let everybody read in this bucket, and everybody could.

@@ -32,6 +32,11 @@ pub(super) fn original(key: &str) -> Option<&str> {
     BACKUP_SUFFIXES.iter().find_map(|suffix| key.strip_suffix(suffix)).filter(|name| !name.ends_with('/'))
 }
 
+/// The names that editors give to the backup of `key`.
+pub(crate) fn backup_names(key: &str) -> [String; 2] {
+    BACKUP_SUFFIXES.map(|suffix| format!("{key}{suffix}"))
+}
+
 /// Whether this rename may be the first step of a save. Editors work through a mount, which says `keep_shares`. Other clients mean
 /// a rename, and are told that its links have ended.
 pub(crate) fn begins(c: &v1::RenameFile) -> bool {

@@ -18,7 +18,7 @@ use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 use super::features::{RELEASE_0_12, needs_0_5};
 use super::usage::{self, Content, Part};
 use super::versions::{drop_version, file_of, head_for, retire, unused_id};
-use super::{lower, shared_bytes, trash, version_times, versions};
+use super::{lower, published, shared_bytes, trash, version_times, versions};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
@@ -246,6 +246,9 @@ pub(crate) fn drop_one(
         }
         None => versions::delete_marker(ctx, head),
     };
+    if head.deleted && !next.deleted {
+        published::keep_stopped(ctx, file_id)?;
+    }
     let count = ctx.count();
     match (head.deleted, next.deleted) {
         (true, false) => count.files += 1,

@@ -226,9 +226,21 @@ impl Session {
                 queued.push(file.version);
             }
         }
-        match query::bucket_for_setting(view, self.viewer()?, name.as_str(), S3Action::PutBucketAcl) {
+        let managed = query::bucket_for_setting(view, self.viewer()?, name.as_str(), S3Action::PutBucketAcl);
+        // In the middle of a save, only the backup may exist.
+        let bucket_id = file.as_ref().map(|file| &file.bucket.bucket_id);
+        let bucket_id = bucket_id.or(managed.as_ref().ok().map(|bucket| &bucket.bucket_id));
+        let mut left = most - found.len();
+        if let Some(id) = bucket_id.filter(|_| folder != key) {
+            let id = BucketId::from_slice(id)?;
+            let (taken, waiting) = query::publications_of_backups(view, self.viewer()?, id, key, left)?;
+            left -= taken.len() + waiting.len();
+            found.extend(taken);
+            queued.extend(waiting);
+        }
+        match managed {
             Ok(bucket) => {
-                let (id, mut left) = (bucket.id()?, most - found.len());
+                let id = bucket.id()?;
                 if request.below && after.is_none() {
                     // They come first. Otherwise a gateway could publish one of them after its publications have ended.
                     let (waiting, last, more) = query::waiting_below(view, id, &folder, request.after, left)?;
