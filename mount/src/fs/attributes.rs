@@ -62,20 +62,27 @@ impl FileSystem {
     /// For a `chmod` that would send nothing now, and so meet no condition: the mode is the known one, or waits in a draft.
     /// `tar` and `cp -p` make such calls while they hold a file that they have made, and those need no request.
     async fn confirm_mode(&self, number: u64, mode: u32) -> Result<()> {
-        let sends_nothing = {
+        let (has_draft, is_made) = {
             let state = self.state(number).await?;
             let is_made =
                 state.writers.contains_key(&state.creator) || (state.is_temporary && state.is_new());
-            let attr = self.attr(number)?;
-            !is_made && (state.draft.is_some() || attr.mode == mode & attr.kind.mode_bits())
+            (state.draft.is_some(), is_made)
         };
-        if sends_nothing && number != ROOT {
-            if !self.catch_up().await {
-                self.tree().inodes.get(number)?.is_outdated = true;
-            }
-            self.refresh_if_outdated(number).await;
+        let attr = self.attr(number)?;
+        if number == ROOT || !(has_draft || attr.mode == mode & attr.kind.mode_bits()) {
+            return Ok(());
         }
-        Ok(())
+        if !is_made && !self.catch_up().await {
+            self.tree().inodes.get(number)?.is_outdated = true;
+        }
+        self.refresh_if_outdated(number).await;
+        // Its handles keep an older version, whose mode says nothing about the file's.
+        let is_behind = self
+            .tree()
+            .inodes
+            .get(number)
+            .map(|inode| inode.opens > 0 && !inode.is_removed && inode.may_be_replaced())?;
+        if is_behind && !has_draft { Err(Errno(libc::ESTALE)) } else { Ok(()) }
     }
 
     async fn try_setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {

@@ -135,6 +135,8 @@ impl FileSystem {
         let is_updated = self.update(number, state, &found, position, is_bound)?;
         let mut tree = self.tree();
         let inode = tree.inodes.get(number)?;
+        // A `chmod` makes no version, and the kernel would keep the old mode.
+        inode.has_stale_pages |= !inode.attr.has_access_of(&old);
         if (is_updated && found.0.is(&base)) || (is_repeated && (is_updated || inode.opens > 0)) {
             return Ok(());
         }

@@ -219,6 +219,26 @@ async fn a_creator_does_not_adopt_the_private_file_of_another_user() {
 }
 
 #[tokio::test]
+async fn a_chmod_to_the_mode_of_an_outdated_handle_does_not_pass_for_done() {
+    let (model, one, other) = site(false, b"old").await;
+    let file = one.open("f", Access::Write).await.unwrap();
+    model.edit("f", b"new");
+    other.fs.setattr(other.find("f").await.unwrap(), 0, chmod(0o666)).await.unwrap();
+    assert_eq!(one.fs.setattr(file.0, 0, chmod(0o644)).await.err(), Some(ESTALE));
+}
+
+#[tokio::test]
+async fn a_file_that_has_left_the_mount_gets_no_lock() {
+    let (model, one, other) = site(false, b"old").await;
+    let file = one.open("f", Access::Write).await.unwrap();
+    other.fs.rename((ROOT, "f"), (ROOT, "outside"), true).await.unwrap();
+    let inside: Vec<_> = model.changes().into_iter().filter(|change| change.key == "f").collect();
+    let cursor = model.state().position;
+    one.fs.apply_changes(&inside, cursor);
+    assert_eq!(one.flock(file, Exclusive).await, Err(ESTALE));
+}
+
+#[tokio::test]
 async fn calls_by_name_do_not_wait_for_the_feed() {
     let (model, one, other) = site(false, b"old").await;
     let file = one.find("f").await.unwrap();
