@@ -35,6 +35,17 @@ pub(crate) struct Target {
     pub is_crash_safe: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_version: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<FolderProof>,
+}
+
+/// The witness that a draft's directory had when the draft was begun. While it is beside the draft's key, that is the same folder.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct FolderProof {
+    /// Relative to the directory. Empty for the marker.
+    pub key: String,
+    pub serial: u64,
+    pub seen_at: u64,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +88,8 @@ pub(crate) struct Journal {
     pub is_crash_safe: bool,
     /// For a write-ahead log, the version of the database that it continues.
     pub database_version: Option<u64>,
+    /// None in the mount's root, and in a spool of 1.0.0-rc.1.
+    pub folder: Option<FolderProof>,
     /// A version of this file, or its staged fragment. In a spool of 1.0.0-rc.1 it can be the source of a copy.
     pub base: Option<Object>,
     /// So many bytes at the start are those of `base`, unless they were written. Other unwritten bytes are zero.
@@ -126,7 +139,8 @@ impl Journal {
     /// The record that changes nothing.
     pub fn target(&self) -> Target {
         let Self { if_version, lease, is_crash_safe, database_version, .. } = *self;
-        Target { key: self.key.clone(), if_version, lease, labels: None, is_crash_safe, database_version }
+        let (key, folder) = (self.key.clone(), self.folder.clone());
+        Target { key, if_version, lease, labels: None, is_crash_safe, database_version, folder }
     }
 
     pub fn is_closed(&self) -> bool {
@@ -163,9 +177,18 @@ impl Journal {
     fn apply(&mut self, record: Record, at: u64) {
         self.length = at;
         match record {
-            Record::Target(Target { key, if_version, lease, labels, is_crash_safe, database_version }) => {
+            Record::Target(Target {
+                key,
+                if_version,
+                lease,
+                labels,
+                is_crash_safe,
+                database_version,
+                folder,
+            }) => {
                 (self.key, self.if_version, self.lease) = (key, if_version, lease);
-                (self.is_crash_safe, self.database_version) = (is_crash_safe, database_version);
+                (self.is_crash_safe, self.database_version, self.folder) =
+                    (is_crash_safe, database_version, folder);
                 if let Some(labels) = labels {
                     self.labels = labels;
                 }

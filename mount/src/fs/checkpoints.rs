@@ -16,6 +16,7 @@ const FILES_AT_ONCE: usize = 8;
 impl FileSystem {
     /// For each draft that has waited for the interval by `now`.
     pub async fn checkpoint(&self, now: Instant) {
+        self.relocate_drafts();
         let due: Vec<_> = {
             let mut tree = self.tree();
             let due = tree.inodes.dirty.iter_mut().filter_map(|(number, backlog)| {

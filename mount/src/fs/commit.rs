@@ -119,9 +119,10 @@ impl FileSystem {
         let (mut rewrites, mut retry) = (false, 0);
         loop {
             let (start, was_streamed) = (Instant::now(), state.stream.is_some());
-            let outcome = match destination {
-                Destination::Fragment => self.send_fragment(state, rewrites, limit).await,
-                Destination::File => match self.attempt(number, state, rewrites, limit).await {
+            let outcome = match (self.narrow_if_orphan(number, state).await, destination) {
+                (Err(error), _) => Err(error),
+                (Ok(()), Destination::Fragment) => self.send_fragment(state, rewrites, limit).await,
+                (Ok(()), Destination::File) => match self.attempt(number, state, rewrites, limit).await {
                     Err(error) if error == superseded() => self.salvage(number, state, limit).await,
                     outcome => outcome,
                 },

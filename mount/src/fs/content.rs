@@ -58,6 +58,7 @@ impl FileSystem {
         let end = offset.checked_add(data.len() as u64).filter(|end| *end <= MAX_VERSION_BYTES);
         let end = end.ok_or(Errno(libc::EFBIG))?;
         self.pin(&self.path(number)?, &mut state).await?;
+        self.copy_log_header(number, &mut state, handle).await?;
         state.unstream(offset);
         self.change(number, &mut state, handle, |draft| draft.write(offset, data))?;
         state.is_due = true;
@@ -202,19 +203,21 @@ impl FileSystem {
         Ok(self.read_pinned(&path, base.as_deref(), &pin, (offset, length)).await?)
     }
 
-    fn begin_draft(&self, number: u64, state: &FileState) -> Result<Draft> {
+    fn begin_draft(&self, number: u64, state: &mut FileState) -> Result<Draft> {
         let (key, if_version, attr, is_removed) = {
             let mut tree = self.tree();
             let inode = tree.inodes.get(number)?;
             (inode.path.clone(), inode.version, inode.attr, inode.is_removed)
         };
+        let (directory, folder) = self.tree().folder_of(&key);
+        state.directory = directory;
         let base = state.base.as_deref().cloned();
         let labels =
             attr.label(&base.as_ref().map_or_else(|| labels_by_name(&key), |base| base.labels.clone()));
         let target = if is_removed {
             Record::Unlink
         } else {
-            Record::Target(Target { key, if_version, ..Target::default() })
+            Record::Target(Target { key, if_version, folder, ..Target::default() })
         };
         let records = [target, Record::Inherit { base, bytes: attr.size, labels }];
         Ok(Draft::create(&self.spool, records).map_err(of_spool)?)

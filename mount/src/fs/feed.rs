@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use super::{FileState, FileSystem, Tree, within};
 use crate::attr::{Kind, now_ns};
-use crate::path;
 use crate::store::{Change, StoreResult, is_derived};
 use crate::witness::WitnessStatus;
 
@@ -38,6 +37,10 @@ impl FileSystem {
         }
         tree.feed_cursor = tree.feed_cursor.max(cursor);
         tree.cache.position = tree.cache.position.max(cursor);
+        drop(tree);
+        if changes[known..].iter().any(|change| change.is_rename) {
+            self.relocate_drafts();
+        }
     }
 
     /// Says whether the feed is followed without a gap.
@@ -110,18 +113,33 @@ impl FileSystem {
         }
         // An upload is bound to its key.
         (state.stream, state.interim) = (None, None);
-        if let Some(staged) = &mut state.staged {
-            staged.key = path::join(path::split(&key).0, path::split(&staged.key).1);
-        }
+        state.relocate_fragment(&key);
         if let Some(draft) = &mut state.draft {
             let expected = draft.journal.if_version;
-            if let Err(error) =
-                draft.retarget(&key, if Some(expected) == old_version { version } else { expected })
-            {
+            let outcome =
+                draft.retarget(&key, if Some(expected) == old_version { version } else { expected });
+            // With versioning, the rename has given a log's database a new version too.
+            if let Err(error) = outcome.and_then(|()| self.note_if_crash_safe(draft)) {
                 tracing::warn!(?key, %error, "cannot write to the spool: the file is saved in its old folder");
             }
         }
         true
+    }
+
+    /// Writes renames into the journals of idle drafts, which a crash would leave in the old folder. Busy ones wait for the next call.
+    pub(super) fn relocate_drafts(&self) {
+        let states: Vec<_> = {
+            let inodes = &mut self.tree().inodes;
+            let numbers: Vec<u64> = inodes.dirty.keys().copied().collect();
+            let idle = numbers.into_iter().filter_map(|number| {
+                let inode = inodes.get(number).ok().filter(|inode| inode.is_relocated)?;
+                Some((number, Arc::clone(&inode.state).try_lock_owned().ok()?))
+            });
+            idle.collect()
+        };
+        for (number, mut state) in states {
+            self.relocate(number, &mut state);
+        }
     }
 
     async fn read_feed(&self) -> StoreResult<()> {

@@ -9,6 +9,7 @@ use dfs_types::limits::MAX_INLINE_BYTES;
 use super::FileSystem;
 use super::commit::Patience;
 use super::fragments::StagedFragment;
+use super::orphans::DirectoryId;
 use super::send::Stream;
 use crate::attr::Attr;
 
@@ -32,6 +33,10 @@ pub(crate) struct FileState {
 
     /// The beginning of a draft that has outgrown the spool.
     pub(super) staged: Option<StagedFragment>,
+    /// Where earlier fragments of it may lie, after renames.
+    pub(super) left_fragments: Vec<StagedFragment>,
+    /// In which the draft was begun.
+    pub(super) directory: DirectoryId,
     /// A stop has given the inode the name of a fragment.
     pub(super) is_set_aside: bool,
     /// The handle that made the last change.

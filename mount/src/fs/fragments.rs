@@ -5,16 +5,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dfs_client::ErrorCode;
-use dfs_client::attributes::{MODE, needs_new_version, outlives_content};
+use dfs_client::attributes::{MODE, MTIME, needs_new_version, outlives_content};
 
 use super::calls::Failure;
 use super::commit::{Destination, Patience, version_of};
 use super::send::{Attempt, Published};
-use super::{FileState, FileSystem, within};
+use super::{FileState, FileSystem};
 use crate::attr::Attr;
 use crate::cache::Node;
-use crate::draft::{Draft, Journal, Record};
+use crate::draft::{Draft, Record};
 use crate::error::{Result, of_spool};
+use crate::path;
 use crate::store::{Committed, Labels, Mutation, Object, StoreResult};
 
 /// An outage must not hold up a stop or a start for longer.
@@ -22,10 +23,23 @@ pub(super) const STAT_LIMIT: Duration = Duration::from_secs(2);
 
 /// The file in the cluster that has what a draft has written so far. The draft is an edit of it, so its commit sends no chunk
 /// again, and is conditional like any other.
+#[derive(Clone)]
 pub(super) struct StagedFragment {
-    pub key: String,
+    key: String,
     /// None before its first commit.
     object: Option<Arc<Object>>,
+}
+
+impl FileState {
+    /// The file has this key now. Its fragment has come along if their folder has moved, and else the next one is staged here.
+    pub(super) fn relocate_fragment(&mut self, key: &str) {
+        let Some(staged) = &mut self.staged else { return };
+        let moved = path::join(path::split(key).0, path::split(&staged.key).1);
+        if moved != staged.key {
+            self.left_fragments.push(staged.clone());
+            staged.key = moved;
+        }
+    }
 }
 
 impl FileSystem {
@@ -34,39 +48,32 @@ impl FileSystem {
         self.beside(&format!("{key}.partial"))
     }
 
-    /// The labels of a draft that is saved beside its file. Group and others get no right that they lack on the file, because
-    /// another client's `chmod` does not reach a draft.
-    pub(super) async fn labels_beside(&self, journal: &Journal) -> Labels {
-        let mut labels = journal.labels.clone();
-        if journal.if_version != 0
-            && let Ok(Some(file)) = within(STAT_LIMIT, self.store.stat(&journal.key)).await
-        {
-            let own = self.attr_of(&labels);
-            let narrowed = Attr { mode: own.mode & (self.attr_of(&file.labels).mode | 0o700), ..own };
-            labels.metadata.extend(narrowed.changes_from(&own));
-        }
-        labels
-    }
-
     /// After a change of the mode or the owner of a file with a draft, so that no fragment has the old ones.
     pub(super) async fn note_access(&self, number: u64, state: &mut FileState) -> Result<()> {
         let attr = self.attr(number)?;
         let Some(draft) = &mut state.draft else { return Ok(()) };
         draft.relabel(attr.label(&draft.journal.labels)).map_err(of_spool)?;
-        let Some(StagedFragment { key, object: Some(object) }) = &state.staged else { return Ok(()) };
-        let mut attributes = attr.label(&Labels::default()).metadata;
-        attributes.extend(self.labels_beside(&draft.journal).await.metadata.remove_entry(MODE));
-        let change =
-            Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(object.version) };
-        let outcome = self.mutate(change).await?;
-        self.tree().cache.doubt(key, Instant::now());
-        match outcome.map_err(|Failure { error, .. }| error) {
-            Ok(_) => Ok(()),
-            Err(error) if needs_new_version(&error) => self.stage(number, state).await,
-            // The name has another file by now, or none.
-            Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => Ok(()),
-            Err(error) => Err(error.into()),
+        if state.staged.is_none() {
+            return Ok(());
         }
+        let mut attributes = attr.label(&Labels::default()).metadata;
+        attributes.remove(MTIME);
+        attributes.extend(self.labels_beside(&draft.journal).await.metadata.remove_entry(MODE));
+        for fragment in state.staged.iter().chain(&state.left_fragments).cloned().collect::<Vec<_>>() {
+            let Some(version) = self.version_of_fragment(&fragment).await? else { continue };
+            let key = &fragment.key;
+            let change = Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(version) };
+            let outcome = self.mutate(change).await?;
+            self.tree().cache.doubt(key, Instant::now());
+            match outcome.map_err(|Failure { error, .. }| error) {
+                Ok(_) => {}
+                Err(error) if needs_new_version(&error) => return self.stage(number, state).await,
+                // The name has another file by now, or none.
+                Err(error) if matches!(error.code, ErrorCode::VersionMismatch | ErrorCode::NotFound) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
     }
 
     /// For an unfinished file at a stop. The inode follows its draft, so that later writes spare the old file too.
@@ -161,27 +168,47 @@ impl FileSystem {
             outcome => Some(outcome?.0),
         };
         if committed.is_none() {
-            state.staged = None;
+            state.left_fragments.extend(state.staged.take());
         }
         Ok(committed.map(|committed| (Committed { labels: Some(labels), ..committed }, None)))
     }
 
     /// The cluster has all of the file, or it is deleted. If this fails, the fragment stays.
     pub(super) async fn remove_fragment(&self, state: &mut FileState) {
-        let Some(StagedFragment { key, object: Some(object) }) = state.staged.take() else { return };
+        let mut fragments = std::mem::take(&mut state.left_fragments);
+        fragments.extend(state.staged.take());
         // A salvaged draft has zeros for what the fragment has.
         if state.is_partial {
             return;
         }
-        let delete = Mutation::Delete { key: &key, if_version: object.version };
-        let outcome = self.patiently(|| self.store.mutate(delete, None)).await;
-        self.tree().cache.doubt(&key, Instant::now());
-        if let Err(error) = outcome {
-            tracing::warn!(?key, error = ?error.message, "this fragment is not needed any more, and was not deleted");
+        for fragment in fragments {
+            if let Err(error) = self.delete_fragment(&fragment).await {
+                let key = fragment.key;
+                tracing::warn!(?key, error = ?error.message, "this fragment is not needed any more, and was not deleted");
+            }
         }
     }
 
-    fn attr_of(&self, labels: &Labels) -> Attr {
+    async fn delete_fragment(&self, fragment: &StagedFragment) -> StoreResult<()> {
+        let Some(if_version) = self.version_of_fragment(fragment).await? else { return Ok(()) };
+        let delete = Mutation::Delete { key: &fragment.key, if_version };
+        let outcome = self.patiently(|| self.store.mutate(delete, None)).await;
+        self.tree().cache.doubt(&fragment.key, Instant::now());
+        outcome.map(drop)
+    }
+
+    /// None if it is not under that key. With versioning a rename gives it a new version, but keeps the mtime, which has nanoseconds.
+    async fn version_of_fragment(&self, fragment: &StagedFragment) -> StoreResult<Option<u64>> {
+        let Some(own) = &fragment.object else { return Ok(None) };
+        let there = self.patiently(|| self.store.stat(&fragment.key)).await?;
+        let mtime = |object: &Object| self.attr_of(&object.labels).mtime_ns;
+        let is_own = |there: &Object| {
+            there.version == own.version || (there.size, mtime(there)) == (own.size, mtime(own))
+        };
+        Ok(there.filter(is_own).map(|there| there.version))
+    }
+
+    pub(super) fn attr_of(&self, labels: &Labels) -> Attr {
         Attr::of_file(&Object { labels: labels.clone(), ..Object::default() }, &self.options)
     }
 }

@@ -20,6 +20,7 @@ mod locks;
 mod lookup;
 mod moves;
 mod names;
+mod orphans;
 mod rename;
 mod rename_folder;
 mod retry;

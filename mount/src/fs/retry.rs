@@ -25,8 +25,8 @@ impl FileSystem {
     /// Takes over the drafts of an earlier mount, oldest first. One that was still being written is saved as a fragment, so that
     /// half a file never replaces a whole one.
     pub async fn adopt(&self, mut drafts: Vec<Draft>) -> StoreResult<()> {
-        self.adopt_leases();
         self.adopt_databases(&mut drafts).await?;
+        self.adopt_leases();
         for mut draft in drafts {
             let is_taken = self.tree().inodes.at(&draft.journal.key).is_some();
             if is_taken || !draft.is_whole() {

@@ -5,7 +5,8 @@
 //! finds its files together, so all of their drafts are **crash-safe**, and keep their names.
 //!
 //! SQLite applies a log to whichever database lies beside it, and other clients cannot see one in the spool. So a log notes the
-//! version of its database, and becomes a fragment after all if another client has changed that.
+//! version of its database, and becomes a fragment after all if another client has changed that. One that only
+//! reads has this mount's lease revoked and deletes the log, and the next mount undoes both.
 
 use std::collections::HashSet;
 use std::io;
@@ -13,13 +14,15 @@ use std::sync::Arc;
 
 use super::fragments::STAT_LIMIT;
 use super::{FileState, FileSystem, Tree, within};
-use crate::draft::{Draft, Journal};
-use crate::error::of_spool;
-use crate::store::StoreResult;
+use crate::draft::{Draft, Journal, Record, Target, blocking};
+use crate::error::{Result, is_revoked, of_spool};
+use crate::store::{LockMode, StoreResult};
 
 const LOG: &str = "-wal";
 /// The next connection rebuilds it.
 const INDEX: &str = "-shm";
+/// SQLite syncs them before the first transaction of a log.
+const LOG_HEADER_BYTES: u64 = 32;
 
 impl FileState {
     /// A stop gives its draft the name of a fragment.
@@ -43,6 +46,24 @@ impl FileSystem {
         let key = &draft.journal.key;
         let (version, is_log) = (self.tree().wal_database(database_of(key)), key.ends_with(LOG));
         if version.is_some() { draft.mark_crash_safe(version.filter(|_| is_log)) } else { Ok(()) }
+    }
+
+    /// Before a write. A reader elsewhere deletes a log that has only its header, so the draft must not need that version.
+    pub(super) async fn copy_log_header(
+        &self,
+        number: u64,
+        state: &mut FileState,
+        handle: u64,
+    ) -> Result<()> {
+        let is_header =
+            state.draft.is_none() && state.base().is_some_and(|base| base.size == LOG_HEADER_BYTES);
+        let Some(pin) = state.pin.clone().filter(|_| is_header) else { return Ok(()) };
+        let path = self.path(number)?;
+        if path.strip_suffix(LOG).is_none_or(|database| self.tree().wal_database(database).is_none()) {
+            return Ok(());
+        }
+        let header = self.read_pinned(&path, state.base.as_deref(), &pin, (0, LOG_HEADER_BYTES)).await?;
+        self.change(number, state, handle, |draft| draft.write(0, &header))
     }
 
     /// The log continues what this mount has just committed. One that is busy notes that at its next write.
@@ -77,8 +98,47 @@ impl FileSystem {
                 databases.insert(database_of(&key).to_owned());
             }
         }
+        for database in &databases {
+            if let Err(error) = self.reclaim_database(database, drafts).await {
+                tracing::warn!(key = ?database, error = ?error.message, "the database was not locked for its log");
+            }
+        }
         let mut needed = drafts.iter_mut().filter(|draft| databases.contains(&draft.journal.key));
         needed.try_for_each(|draft| draft.mark_crash_safe(None)).map_err(of_spool)
+    }
+
+    /// If the lease of a log is revoked and its database is unchanged, another client has only read. The drafts then get a new
+    /// lease, which holds the database until they are committed, and take their names also if the reader has deleted those.
+    async fn reclaim_database(&self, database: &str, drafts: &mut [Draft]) -> StoreResult<()> {
+        let log_key = format!("{database}{LOG}");
+        let Some(log) = drafts.iter().map(|draft| &draft.journal).find(|journal| journal.key == log_key)
+        else {
+            return Ok(());
+        };
+        // The lock below would revoke a lease that has only lapsed, and with it all of its other drafts.
+        let Some(old) = log.lease else { return Ok(()) };
+        match within(STAT_LIMIT, self.store.renew_lease(old)).await {
+            Err(error) if is_revoked(&error) => {}
+            outcome => return outcome,
+        }
+        let lease = within(STAT_LIMIT, self.store.begin_lease(database)).await?;
+        let leases = [self.spool.leases(), vec![lease]].concat();
+        blocking(usize::MAX, || self.spool.save_leases(&leases)).map_err(of_spool)?;
+        if !within(STAT_LIMIT, self.store.lock(lease, 1, database, LockMode::Exclusive)).await?
+            || Some(self.version_at(database).await?) != log.database_version
+            || ![0, log.if_version].contains(&self.version_at(&log_key).await?)
+        {
+            return Ok(());
+        }
+        for draft in drafts.iter_mut().filter(|draft| database_of(&draft.journal.key) == database) {
+            // The database proves the folder.
+            let mut target = Target { lease: Some(lease), folder: None, ..draft.journal.target() };
+            if self.version_at(&target.key).await? == 0 {
+                target.if_version = 0;
+            }
+            draft.note(Record::Target(target)).map_err(of_spool)?;
+        }
+        Ok(())
     }
 
     /// At a stop, before any commit.
@@ -111,8 +171,12 @@ impl FileSystem {
     /// False in an outage, in which the log's commit fails too, and the next mount asks again.
     async fn has_lost_database(&self, log: &Journal) -> bool {
         let Some(version) = log.database_version else { return false };
-        let current = within(STAT_LIMIT, self.store.stat(database_of(&log.key))).await;
-        current.is_ok_and(|current| current.map_or(0, |object| object.version) != version)
+        self.version_at(database_of(&log.key)).await.is_ok_and(|current| current != version)
+    }
+
+    /// 0 for a free name.
+    async fn version_at(&self, key: &str) -> StoreResult<u64> {
+        Ok(within(STAT_LIMIT, self.store.stat(key)).await?.map_or(0, |object| object.version))
     }
 }
 

@@ -106,7 +106,7 @@ impl FileSystem {
         let key = state.partial_key.get_or_insert_with(|| self.fragment_key(whole.key)).clone();
         // A copy or a truncation has no bytes of its own.
         let size = if whole.draft.journal.extents.is_empty() { 0 } else { whole.size };
-        let mut labels = whole.labels.clone();
+        let mut labels = self.labels_beside(&whole.draft.journal).await;
         labels.metadata.retain(|name, _| outlives_content(name));
         let zeros: Arc<dyn Content> = Arc::new(Zeros);
         let partial = Attempt { key: &key, if_version: 0, size, labels: &labels, pin: Some(&zeros), ..whole };

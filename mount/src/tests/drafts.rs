@@ -7,10 +7,10 @@ use serde_json::json;
 use super::failures::conflict_copy;
 use super::{LONG, Model, Mounted, Open};
 use crate::attr::Attr;
-use crate::fs::{Access, AttrChange};
+use crate::fs::{Access, AttrChange, NewNode};
 use crate::inodes::ROOT;
 use crate::spool::boot_id;
-use crate::store::LockMode::Shared;
+use crate::store::LockMode::{Exclusive, Shared};
 use crate::store::{Labels, Object};
 
 /// Too long to be inline.
@@ -202,5 +202,136 @@ async fn a_log_follows_the_own_commit_of_its_database_and_no_other() {
         end(mount, is_killed).await;
         let [_, log] = &model.keys()[..] else { panic!("{:?}", model.keys()) };
         assert!(model.content(log) == b"frames" && (log == "db-wal") == is_own, "{log}");
+    }
+}
+
+async fn make_folder(mount: &Mounted, name: &str, mode: u32) {
+    mount.fs.mkdir(ROOT, name, NewNode { mode, ..super::NEW }).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_draft_that_outlives_its_folder_is_private_and_no_other_is() {
+    for event in ["nothing", "rename", "removal"] {
+        for (is_new, is_killed, has_feed) in [true, false]
+            .into_iter()
+            .flat_map(|is_new| [(is_new, true, true), (is_new, false, true), (is_new, false, false)])
+        {
+            let (model, case) = (Model::new(), format!("{event} {is_new} {is_killed} {has_feed}"));
+            let (mount, other) = (Mounted::new(&model).await, Mounted::new(&model).await);
+            make_folder(&mount, "d", 0o700).await;
+            let file = mount.create("d/f", !is_new).await.unwrap();
+            mount.write(file, 0, b"secret").await;
+            match event {
+                "rename" => other.fs.rename((ROOT, "d"), (ROOT, "e"), true).await.unwrap(),
+                "removal" => model.keys().iter().for_each(|key| model.delete(key)),
+                _ => {}
+            }
+            if event != "nothing" {
+                make_folder(&other, "d", 0o755).await;
+            }
+            mount.fs.set_feed_live(has_feed);
+            if is_killed {
+                end(mount, true).await;
+            } else {
+                // A commit reads the feed only for a draft of some age.
+                if has_feed {
+                    mount.follow();
+                } else {
+                    mount.fs.restart_feed(model.state().position);
+                }
+                let _ = mount.close(file).await;
+            }
+            let key = model.keys().into_iter().find(|key| model.object(key).size > 0).unwrap();
+            let has_followed = event == "rename" && has_feed && !is_killed;
+            let mode = if has_followed || event == "nothing" { 0o644 } else { 0o600 };
+            let found = (key.starts_with("e/"), Attr::of_file_or(&model.object(&key), 0).mode);
+            assert_eq!(found, (has_followed, mode), "{case}: {key}");
+        }
+    }
+}
+
+/// A database in use, whose log has a committed header and frames in the spool.
+async fn database_with_frames(model: &Arc<Model>) -> (Mounted, Vec<u8>) {
+    model.state().has_level_11 = true;
+    let mount = Mounted::new(model).await;
+    make_folder(&mount, "d", 0o755).await;
+    mount.put("d/db", b"pages").await.unwrap();
+    mount.flock(mount.open("d/db", Access::Write).await.unwrap(), Shared).await.unwrap();
+    let log = mount.create("d/db-wal", false).await.unwrap();
+    mount.write(log, 0, &[1; 32]).await;
+    mount.fs.fsync(log.0, log.1).await.unwrap();
+    mount.write(log, 32, b"frames").await;
+    (mount, [&[1; 32][..], b"frames"].concat())
+}
+
+#[tokio::test]
+async fn an_idle_log_follows_its_folder_before_a_crash() {
+    for has_versioning in [false, true] {
+        let model = Model::new();
+        model.state().has_versioning = has_versioning;
+        let (mount, log) = database_with_frames(&model).await;
+        Mounted::new(&model).await.fs.rename((ROOT, "d"), (ROOT, "e"), true).await.unwrap();
+        mount.follow();
+        end(mount, true).await;
+        assert_eq!(model.keys(), ["e/", "e/db", "e/db-wal"], "{has_versioning}");
+        assert_eq!(model.content("e/db-wal"), log);
+    }
+}
+
+#[tokio::test]
+async fn a_log_outlasts_a_reader_elsewhere_that_has_ended() {
+    for other_has in ["read", "written", "a lock", "a log"] {
+        let model = Model::new();
+        let (mount, log) = database_with_frames(&model).await;
+        model.lapse();
+        let other = Mounted::new(&model).await;
+        let database = other.open("d/db", Access::Write).await.unwrap();
+        other.flock(database, Exclusive).await.unwrap();
+        model.delete("d/db-wal");
+        match other_has {
+            "written" => other.write(database, 0, b"other").await,
+            "a log" => other.put("d/db-wal", b"other").await.unwrap(),
+            _ => {}
+        }
+        if other_has != "a lock" {
+            other.close(database).await.unwrap();
+        }
+        let next = mount.restart().await;
+        next.fs.retry_due().await;
+        next.fs.tend_locks().await;
+        let saved = if other_has == "read" { model.content("d/db-wal") } else { conflict_copy(&model) };
+        assert_eq!(saved, log, "{other_has}");
+        assert_eq!(model.state().locks.keys().len(), usize::from(other_has == "a lock"));
+    }
+}
+
+#[tokio::test]
+async fn a_staged_fragment_is_deleted_after_a_move_of_its_file_or_its_folder() {
+    for (moves_folder, has_versioning) in [(false, false), (false, true), (true, false), (true, true)] {
+        for pieces in [3, 7] {
+            let model = Model::new();
+            model.state().has_versioning = has_versioning;
+            let mount = Mounted::with(&model, |options| options.spool_bytes = 50_000).await;
+            let other = Mounted::new(&model).await;
+            make_folder(&mount, "u", 0o755).await;
+            mount.put("u/f", b"old").await.unwrap();
+            let file = mount.open("u/f", Access::Truncate).await.unwrap();
+            write_pieces(&mount, file, 3).await;
+            assert_eq!(fragments(&model).len(), 1);
+            if moves_folder {
+                other.fs.rename((ROOT, "u"), (ROOT, "v"), true).await.unwrap();
+            } else {
+                make_folder(&other, "v", 0o700).await;
+                let (from, to) = (other.find("u").await.unwrap(), other.find("v").await.unwrap());
+                other.fs.rename((from, "f"), (to, "f"), true).await.unwrap();
+            }
+            mount.follow();
+            for index in 3..pieces {
+                mount.write(file, (index * CHUNKED) as u64, &[7; CHUNKED]).await;
+            }
+            mount.close(file).await.unwrap();
+            assert!(model.content("v/f") == vec![7; pieces * CHUNKED]);
+            assert_eq!(fragments(&model), [""; 0], "{moves_folder} {has_versioning} {pieces}");
+        }
     }
 }
