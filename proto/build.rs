@@ -279,9 +279,8 @@ fn arguments(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::err
             if NOT_ARGUMENTS.contains(&(*name, field.name())) {
                 writeln!(out, "rest.{} = Default::default();", field.name())?;
             } else if kind == "Edit" {
-                // A leader of release 1.0.0-rc.1 does not see these two either.
-                let unseen = "edit.seed.clear(); edit.keeps_target_serial = false;";
-                writeln!(out, "if let Some(edit) = &mut rest.{} {{ {unseen} }}", field.name())?;
+                // A leader of release 1.0.0-rc.1 does not see the seed either.
+                writeln!(out, "if let Some(edit) = &mut rest.{} {{ edit.seed.clear(); }}", field.name())?;
             } else if map_entries(message).any(|entry| entry == kind) {
                 write!(maps, "({}, std::mem::take(&mut rest.{})),", field.number(), field.name())?;
             } else if has_map(&messages, kind) {

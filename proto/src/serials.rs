@@ -119,14 +119,14 @@ mod tests {
         assert_eq!((new.serial(), new.born_unix_ms(), new.has_derived_serial()), (5, 9, false));
     }
 
-    /// A leader of release 1.0.0-rc.1 drops both fields. Its successor must still know the retry of a request that it has run.
+    /// A leader of release 1.0.0-rc.1 drops the seed. Its successor must still know the retry of a request that it has run.
     #[test]
     fn the_fingerprint_of_a_request_leaves_out_what_chooses_the_serial() {
         let arguments = |edit| {
             let mutation = Some(v1::Mutation::default());
             v1::RenameRequest { mutation, edit: Some(edit), ..Default::default() }.arguments()
         };
-        let seeded = v1::Edit { seed: vec![1; 16].into(), keeps_target_serial: true, ..Default::default() };
+        let seeded = v1::Edit { seed: vec![1; 16].into(), ..Default::default() };
         assert_eq!(arguments(seeded), arguments(v1::Edit::default()));
         assert_ne!(
             arguments(v1::Edit { keeps_attributes: true, ..Default::default() }),

@@ -91,12 +91,9 @@ impl Bucket<'_> {
         ensure!(copied != serial && self.serial("b").await? == copied, "a copy");
         ensure!(client.rename(&a, &b, any).await?.serial == serial, "a rename");
 
-        for keeps_target_serial in [true, false] {
-            let source = self.put("staged", length, None).await?;
-            let edit = v1::Edit { keeps_target_serial, ..Default::default() };
-            let renamed = client.rename_as_edit(&staged, &b, any, edit, &BTreeMap::new()).await?;
-            ensure!(renamed.serial == if keeps_target_serial { serial } else { source }, "{renamed:?}");
-        }
+        let source = self.put("staged", length, None).await?;
+        let renamed = client.rename_as_edit(&staged, &b, any, v1::Edit::default(), &BTreeMap::new()).await?;
+        ensure!(renamed.serial == source, "a save: {renamed:?}");
         Ok(())
     }
 

@@ -51,8 +51,7 @@ enum Op {
         from: u8,
         to: u8,
         free: bool,
-        /// None: it is no edit.
-        keeps_target_serial: Option<bool>,
+        is_edit: bool,
     },
     Copy {
         from: u8,
@@ -127,8 +126,8 @@ fn op() -> impl Strategy<Value = Op> {
         1 => key().prop_map(|key| Op::Purge { key }),
         1 => (key(), 0u8..3).prop_map(|(key, nth)| Op::DropVersion { key, nth }),
         2 => (key(), any::<bool>()).prop_map(|(key, seeded)| Op::Edit { key, seeded }),
-        3 => (key(), key(), any::<bool>(), any::<Option<bool>>())
-            .prop_map(|(from, to, free, keeps_target_serial)| Op::Rename { from, to, free, keeps_target_serial }),
+        3 => (key(), key(), any::<bool>(), any::<bool>())
+            .prop_map(|(from, to, free, is_edit)| Op::Rename { from, to, free, is_edit }),
         2 => (key(), key()).prop_map(|(from, to)| Op::Copy { from, to }),
         2 => (1u16..900).prop_map(|millis| Op::Tick { millis }),
         2 => Just(Op::Expire),
@@ -337,9 +336,7 @@ impl Run {
             Op::Delete { key: k } => self.delete(*k),
             Op::Purge { key: k } => self.purge(*k),
             Op::DropVersion { key: k, nth } => self.drop_version(*k, *nth),
-            Op::Rename { from, to, free, keeps_target_serial } => {
-                self.rename(*from, *to, *free, *keeps_target_serial)
-            }
+            Op::Rename { from, to, free, is_edit } => self.rename(*from, *to, *free, *is_edit),
             Op::Copy { from, to } => self.copy(*from, *to),
             Op::Tick { millis } => {
                 self.world.tick(u64::from(*millis));
@@ -493,14 +490,11 @@ impl Run {
         self.model.drop_version(&name.file, version);
     }
 
-    fn rename(&mut self, from: u8, to: u8, free: bool, keeps_target_serial: Option<bool>) {
+    fn rename(&mut self, from: u8, to: u8, free: bool, is_edit: bool) {
         let Kind::RenameFile(c) = rename(&self.bucket, &key(from), &key(to)) else { unreachable!() };
         let if_to_version = free.then_some(0);
-        let edit = keeps_target_serial.map(|keeps_target_serial| {
-            Box::new(v1::EditFacts { keeps_target_serial, ..self.edit_facts(&key(to)) })
-        });
-        let target = self.model.inode(&key(to)).filter(|_| keeps_target_serial == Some(true));
-        let inode = target.or(self.model.inode(&key(from)));
+        let edit = is_edit.then(|| Box::new(self.edit_facts(&key(to))));
+        let inode = self.model.inode(&key(from));
         let outcome = self.user(Kind::RenameFile(v1::RenameFile { if_to_version, edit, ..c }));
         if self.model.current(&key(from)) == 0 {
             assert_eq!(outcome.unwrap_err(), ErrorCode::NotFound);

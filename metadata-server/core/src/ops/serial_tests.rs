@@ -30,8 +30,8 @@ fn put(case: &mut Case, key: &str) -> (u64, u64) {
 }
 
 /// An edit of `to`, by a put or by a rename.
-fn edit(case: &mut Case, from: Option<&str>, to: &str, serial: u64, keeps_target_serial: bool) -> (u64, u64) {
-    let facts = v1::EditFacts { serial, keeps_target_serial, ..edit_of(&case.world, &case.photos, to) };
+fn edit(case: &mut Case, from: Option<&str>, to: &str, serial: u64) -> (u64, u64) {
+    let facts = v1::EditFacts { serial, ..edit_of(&case.world, &case.photos, to) };
     let kind = match from {
         Some(from) => rename(&case.photos, from, to),
         None => put_inline(&case.photos, to, b"new"),
@@ -61,7 +61,7 @@ fn a_put_and_a_copy_begin_a_file_and_an_edit_continues_it() {
     for versioning in MODES {
         let mut case = case(RELEASE_0_12, versioning);
         let first = file(&case, "a");
-        assert_eq!(edit(&mut case, None, "a", 0, false), first);
+        assert_eq!(edit(&mut case, None, "a", 0), first);
         let second = put(&mut case, "a");
         assert!(is_new(second, first));
         let head = case.world.head(&case.photos, "a").unwrap();
@@ -73,7 +73,7 @@ fn a_put_and_a_copy_begin_a_file_and_an_edit_continues_it() {
         let deleted = file(&case, "a");
         case.world.ok(case.ann, delete(&case.photos, "a"));
         assert_eq!(file(&case, "a"), deleted, "the marker");
-        assert!(is_new(edit(&mut case, None, "a", 0, false), deleted));
+        assert!(is_new(edit(&mut case, None, "a", 0), deleted));
     }
 }
 
@@ -82,27 +82,22 @@ fn a_seed_names_the_file_whatever_it_replaces() {
     for versioning in MODES {
         let mut case = case(RELEASE_0_12, versioning);
         let replaced = file(&case, "a");
-        let seeded = edit(&mut case, None, "a", 77, false);
+        let seeded = edit(&mut case, None, "a", 77);
         assert!(seeded.0 == 77 && is_new(seeded, replaced));
-        assert_eq!(edit(&mut case, None, "a", 77, false), seeded);
+        assert_eq!(edit(&mut case, None, "a", 77), seeded);
         put(&mut case, "staged");
-        assert_eq!(edit(&mut case, Some("staged"), "a", 77, false), seeded);
+        assert_eq!(edit(&mut case, Some("staged"), "a", 77), seeded);
         put(&mut case, "staged");
-        assert_eq!(edit(&mut case, Some("staged"), "free", 78, false).0, 78);
+        assert_eq!(edit(&mut case, Some("staged"), "free", 78).0, 78);
     }
 }
 
 #[test]
-fn a_save_is_its_source_and_a_staged_fragment_its_target() {
+fn a_save_has_the_serial_of_its_source() {
     for versioning in MODES {
         let mut case = case(RELEASE_0_12, versioning);
         let saved = put(&mut case, "a.tmp");
-        assert_eq!(edit(&mut case, Some("a.tmp"), "a", 0, false), saved);
-        put(&mut case, "staged");
-        assert_eq!(edit(&mut case, Some("staged"), "a", 0, true), saved);
-        case.world.ok(case.ann, delete(&case.photos, "a"));
-        let staged = put(&mut case, "staged");
-        assert_eq!(edit(&mut case, Some("staged"), "a", 0, true), staged, "a deleted file is no target");
+        assert_eq!(edit(&mut case, Some("a.tmp"), "a", 0), saved);
     }
 }
 
@@ -187,7 +182,7 @@ fn raise(case: &mut Case, from: u32) {
 fn level_11_stores_no_serial_and_its_files_keep_the_derived_one_afterwards() {
     for versioning in MODES {
         let mut case = case(RELEASE_0_11, versioning);
-        edit(&mut case, None, "d/x", 77, true);
+        edit(&mut case, None, "d/x", 77);
         let (bucket_id, from, to) = (case.photos.clone(), "d/".into(), "e/".into());
         case.world
             .ok(case.ann, Kind::RenamePrefix(v1::RenamePrefix { bucket_id, from, to, ..Default::default() }));
@@ -207,7 +202,7 @@ fn level_11_stores_no_serial_and_its_files_keep_the_derived_one_afterwards() {
         assert_eq!(file(&case, "a"), derived);
         put(&mut case, "taken");
         case.world.ok(case.ann, rename(&case.photos, "a", "taken"));
-        assert_eq!(edit(&mut case, None, "taken", 0, false), derived);
+        assert_eq!(edit(&mut case, None, "taken", 0), derived);
         assert!(is_new(put(&mut case, "a"), derived));
     }
 }

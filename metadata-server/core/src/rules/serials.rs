@@ -39,7 +39,7 @@ pub(crate) fn assign(
     let seeded = edit.map(|edit| edit.serial).filter(|serial| *serial != 0);
     let continued = match (seeded, edit) {
         (Some(serial), _) => replaced.into_iter().chain(renamed).find(|head| head.serial() == serial),
-        (None, Some(edit)) if renamed.is_none() || edit.keeps_target_serial => replaced.or(renamed),
+        (None, Some(_)) => renamed.or(replaced),
         (None, _) => renamed,
     };
     let new = || seeded.unwrap_or_else(|| serials::of_birth(file_id.as_bytes(), ctx.position, ctx.unix_ms));

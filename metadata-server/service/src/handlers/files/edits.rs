@@ -97,7 +97,6 @@ impl Session {
             writer_id: edit.writer_id.clone(),
             shared_bytes: 0,
             serial: seeded_serial(edit)?,
-            keeps_target_serial: edit.keeps_target_serial,
         };
         Ok(Some(Inheritance {
             facts: Box::new(facts),
