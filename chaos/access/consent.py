@@ -3,6 +3,7 @@
 import contextlib
 import os
 import pty
+import re
 import shlex
 import subprocess
 import sys
@@ -92,6 +93,15 @@ def a_script_goes_on_and_learns_only_what_it_may(users):
         assert (viewer in done.said, "1 more share" in done.said) == (is_named, not is_named), done.said
 
 
+def a_copy_of_an_earlier_version_names_new_readers(users):
+    bucket, viewer = with_reused_name(users), users.names["viewer"]
+    address = bucket.address("p/x")
+    code, shown = on_terminal(f"stat --versions {address}", "")
+    version = re.findall(r"^ *(\d{5,})", shown, re.MULTILINE)[-1]
+    code, shown = on_terminal(f"cp --version {version} {address} {address}", "n")
+    assert code == 0 and viewer in shown and reads(bucket, "p/x"), shown
+
+
 def a_large_folder_is_searched_to_its_end(users):
     bucket = Bucket(users, "default")
     local = bucket.home / "big"
@@ -112,6 +122,7 @@ CASES = {
         a_terminal_is_asked,
         a_terminal_is_not_asked_without_need,
         a_script_goes_on_and_learns_only_what_it_may,
+        a_copy_of_an_earlier_version_names_new_readers,
         a_large_folder_is_searched_to_its_end,
     ]
 }

@@ -31,6 +31,12 @@ impl RestorePoint {
         Some(EarlierVersion { path, version, unix_ms, size, same_as_current, serial, ..Default::default() })
     }
 
+    /// Whether a serial shows that the file of this version is older than the restore point.
+    pub fn had_file_of(self, version: &FileInfo) -> bool {
+        let is_older = self.as_of_unix_ms.is_some_and(|unix_ms| version.born_unix_ms() <= unix_ms);
+        is_older && !version.deleted && !version.has_derived_serial()
+    }
+
     /// Whether a restore may delete `head`, or replace it by `earlier`. A file that had another name at the restore point must stay:
     /// nothing restores that name, and without versioning the trash would have its last copy.
     pub fn may_displace(self, head: &FileInfo, earlier: &EarlierVersion) -> bool {
@@ -41,7 +47,8 @@ impl RestorePoint {
         match earlier.version {
             // Its birth time is that of its history, which a rename may have begun.
             0 if head.has_derived_serial() => !earlier.renamed_since && head.arrived_position == 0,
-            0 => head.born_unix_ms() > unix_ms,
+            // A put may have replaced a file that came by a rename. Its history would go to the trash.
+            0 => head.born_unix_ms() > unix_ms && !earlier.renamed_since,
             _ => {
                 head.born_unix_ms() > unix_ms
                     || head.serial() == serials::or_derived(earlier.serial, &head.file_id)

@@ -51,6 +51,11 @@ const CASES: &[Case] = &[
     ("onto-edited", TRASH, &["a=old", "b=new", "mark", "mv @b @a", "a=later", "!b: its version", "a?old"]),
     ("onto-trash", TRASH, &["a=old", "rm @a", "b=new", "mark", "mv @b @a", "!a: it came", "a?new"]),
     ("onto-suspended", VERSIONS, &[SUSPENDED, "b=1", "mark", "mv @b @a", "!a: it came", "a?1"]),
+    (
+        "onto-trash-put",
+        TRASH,
+        &["a=old", "rm @a", "b=new", "mark", "mv @b @a", "a=later", "!a: it came", "a?later"],
+    ),
     ("new-and-moved", TRASH, &["mark", "tmp=1", "mv @tmp @a", "+deleted a"]),
     // The first rename meets deleted names, so its versions share a number. The second one numbers them anew.
     (

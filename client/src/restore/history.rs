@@ -61,7 +61,8 @@ impl Candidate {
                     break 'pages Some(version);
                 }
                 next_unix_ms = version.updated_unix_ms;
-                renamed_since |= version.succession.is_some_and(|succession| succession.may_be_renamed);
+                renamed_since |= point.had_file_of(&version)
+                    || version.succession.is_some_and(|succession| succession.may_be_renamed);
             }
             cursor = page.next_cursor;
             if cursor.is_empty() {
@@ -143,8 +144,12 @@ impl Candidate {
             },
         };
         // The feed also knows of a version that is gone.
+        let brought_older = |change: &FileChange| {
+            let is_older = point.as_of_unix_ms.is_some_and(|unix_ms| change.born_unix_ms <= unix_ms);
+            change.cause() == FileChangeCause::Rename && (is_older || self.head.has_derived_serial())
+        };
         let renamed_since = self.earlier.as_ref().is_some_and(|earlier| earlier.renamed_since)
-            || self.next_change.as_ref().is_some_and(|change| change.cause() == FileChangeCause::Rename);
+            || self.next_change.as_ref().is_some_and(brought_older);
         Ok(found.map(|earlier| EarlierVersion { renamed_since, ..earlier }))
     }
 }
@@ -290,6 +295,7 @@ mod tests {
         for (head, earlier, want) in [
             (file(7, 1001), then(0, 0), Some(Deleted)),
             (file(7, 1000), then(0, 0), None),
+            (file(7, 1001), EarlierVersion { renamed_since: true, ..then(0, 0) }, None),
             (file(7, 1001), then(10, 8), Some(Restored)),
             (file(7, 1000), then(10, 7), Some(Restored)),
             (file(7, 1000), then(10, 8), None),

@@ -1,6 +1,6 @@
 //! `dfsctl cp`.
 
-use dfs_client::v1::RestorePoint;
+use dfs_client::v1::{Arrival, RestorePoint};
 use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress};
 use futures::TryStreamExt;
 use serde_json::json;
@@ -8,11 +8,11 @@ use serde_json::json;
 use super::address::Address;
 use super::as_of::{Extent, SourceFiles, SourceVersion};
 use super::batch::{Failure, PrintReport as _, run_calls};
-use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::mv::target;
 use super::not_found::{explained, is_directory, nothing_under};
 use super::refusal::naming;
+use super::{interrupted, new_readers};
 use crate::moment::Moment;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
@@ -76,6 +76,13 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
             if let (Some(Moment::Ago { .. }), Some(unix_ms)) = (args.as_of, as_of) {
                 again += &format!(", but with --as-of {},", format::exact_time(unix_ms));
             }
+            if as_of.is_some() {
+                let copies = files
+                    .versions
+                    .iter()
+                    .map(|file| (file.path.clone(), file.version, base.join(&file.name)));
+                name_new_readers(&client, copies, context).await?;
+            }
             return copy_tree(&client, files, &base, condition, again, context).await;
         }
         target(&from, &base)
@@ -93,6 +100,23 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
         return Err(found.failed.pop().map_or_else(nothing, Failure::into_error));
     };
     copy(&client, &Address::parse(&file.path)?, &to, Some(file.version), condition, context).await
+}
+
+/// A copy of an earlier version is a restore by hand, and its target may have been shared since.
+async fn name_new_readers(
+    client: &Client,
+    copies: impl IntoIterator<Item = (String, u64, Address)>,
+    context: &Context,
+) -> Result<(), CliError> {
+    let arrival = |(from, version, to): (String, u64, Address)| Arrival {
+        from,
+        from_version: Some(version),
+        to: to.path(),
+        renames: false,
+    };
+    new_readers::confirm(client, copies.into_iter().map(arrival).collect(), "copy", false, context.output)
+        .await
+        .map(drop)
 }
 
 async fn files_now(client: &Client, from: &Address) -> Result<SourceFiles, CliError> {
@@ -171,6 +195,7 @@ async fn copy(
     let mut file = FileRef::from(&from.file()?);
     if let Some(version) = version {
         file = file.at_version(version);
+        name_new_readers(client, [(from.path(), version, to.clone())], context).await?;
     }
     let copied = client.copy(file, &to.file()?.to_string(), condition).await;
     let info = explained(client, from, copied, "use -r to copy all of it")

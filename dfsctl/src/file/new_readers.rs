@@ -17,7 +17,7 @@ pub(super) enum Consent {
     NotAsked,
 }
 
-/// `doing` is "move" or "restore". Fails if the user declines.
+/// `doing` is "move", "restore" or "copy". Fails if the user declines.
 pub(super) async fn confirm(
     client: &Client,
     arrivals: Vec<v1::Arrival>,

@@ -90,6 +90,9 @@ struct RestoredFile {
     /// The current version when it was listed, or 0. A file that is written meanwhile is left alone.
     #[serde(skip)]
     if_version: u64,
+    /// It is deleted although it had another name then, which only versioning allows.
+    #[serde(skip)]
+    loses_its_new_name: bool,
 }
 
 #[derive(Serialize)]
@@ -109,11 +112,12 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     let started = Instant::now();
     let client = context.client().await?;
     let mut selection = Selection::default();
-    let mut named = Vec::new();
+    let (mut named, mut covers_whole_buckets) = (Vec::new(), true);
     for file in &args.files {
         let address = Address::parse(file)?;
         collect(&client, &address, args.recursive, point, &mut selection).await?;
         named.push(address.path());
+        covers_whole_buckets &= address.key.is_empty();
     }
     let Selection { mut changed, vanished, scopes, is_partial } = selection;
     changed.sort_by(|a, b| a.head.path.cmp(&b.head.path));
@@ -190,6 +194,14 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
         context
             .output
             .warning(format!("{} had another name then: renames are not undone", files(moved as u64)));
+    }
+    let renamed = all.report.files.iter().filter(|file| file.loses_its_new_name).count();
+    if renamed > 0 && !covers_whole_buckets {
+        context.output.warning(format!(
+            "{} of those to delete had another name then. If that name is outside this restore, restore it too, or the whole \
+             bucket",
+            files(renamed as u64)
+        ));
     }
     if is_partial {
         context.output.warning(
@@ -319,6 +331,7 @@ async fn prepare(
         from_version,
         written_at,
         if_version,
+        loses_its_new_name: action == Action::Deleted && (earlier.renamed_since || point.had_file_of(&head)),
     })
 }
 

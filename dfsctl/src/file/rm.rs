@@ -138,6 +138,17 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     if !purges.is_empty() {
         args.countdown.announce(context, &purges.join("\n")).await?;
     }
+    for bucket in &addresses {
+        let takes_moved =
+            |job: &Job| job.scope == PurgeScope::WithMoved && job.address.bucket == bucket.bucket;
+        if jobs.iter().any(|(job, _)| takes_moved(job)) && has_files(&client, bucket).await? {
+            // A file that was restored during the wait may have its earlier versions under an old name.
+            return Err(CliError::failed(format!(
+                "nothing was purged, because {bucket} has got files meanwhile"
+            ))
+            .with_hint("run the command again"));
+        }
+    }
     let ends_sharing = !args.keep_shared && args.version.is_none();
     let one = jobs.len() + missing.len() == 1;
     let progress = Progress::new();
@@ -228,10 +239,13 @@ async fn collect(client: &Client, address: &Address, args: &RmArgs) -> Result<Op
     Ok(Some(vec![Job { address: address.clone(), listed: None, scope }]))
 }
 
+async fn has_files(client: &Client, directory: &Address) -> Result<bool, CliError> {
+    Ok(std::pin::pin!(files_under(client, directory, Deleted::Hidden)).try_next().await?.is_some())
+}
+
 /// In a bucket without files, no moved file lives on. All goes then, so that the bucket can be removed.
 async fn collect_trash(client: &Client, directory: &Address) -> Result<Vec<Job>, CliError> {
-    let mut live = std::pin::pin!(files_under(client, directory, Deleted::Hidden));
-    let is_empty_bucket = directory.key.is_empty() && live.try_next().await?.is_none();
+    let is_empty_bucket = directory.key.is_empty() && !has_files(client, directory).await?;
     let scope = if is_empty_bucket { PurgeScope::WithMoved } else { PurgeScope::Trash };
     let (mut jobs, mut cursor, folder) = (Vec::new(), String::new(), directory.folder());
     loop {

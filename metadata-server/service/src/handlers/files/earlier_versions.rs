@@ -59,11 +59,10 @@ impl Session {
             let Some(mut earlier) = point.earlier(head, selected.as_ref()) else { break };
             earlier
                 .set_evidence(point.evidence(selected.as_ref(), next.map_or(0, |next| next.updated_unix_ms)));
-            if head.has_derived_serial() {
-                for later in &infos[..index.unwrap_or(infos.len())] {
-                    earlier.renamed_since |=
-                        query::succession(view, &found, later.version, None)?.may_be_renamed;
-                }
+            for later in &infos[..index.unwrap_or(infos.len())] {
+                earlier.renamed_since |= point.had_file_of(later)
+                    || (later.has_derived_serial()
+                        && query::succession(view, &found, later.version, None)?.may_be_renamed);
             }
             if !earlier.same_as_current && selected.is_some_and(|then| head.may_be_same_as(&then)) {
                 earlier.same_as_current = stat(head.version)?.is_same_as(&stat(earlier.version)?);
