@@ -159,6 +159,12 @@ impl FileSystem {
         // Without a writer the commit below does that.
         if !new.has_access_of(&old) && !state.writers.is_empty() {
             self.note_access(number, &mut state).await?;
+            // If the draft ends as a fragment, the old content stays, and must not stay readable.
+            let has_draft = state.draft.is_some() && !is_removed;
+            if let Some(base) = state.base.as_mut().filter(|base| has_draft && base.size > 0) {
+                let narrowed = self.narrow(number, &path, base).await?;
+                Arc::make_mut(base).labels.metadata.extend(narrowed);
+            }
         }
         let truncates_by_path = handle == 0 && change.size.is_some() && !state.is_unfinished();
         if truncates_by_path || (state.writers.is_empty() && (new != old || change.size.is_some())) {

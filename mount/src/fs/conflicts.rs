@@ -1,5 +1,6 @@
 //! A commit has found another version than it expected. Only a race between two contents ends in a conflict copy.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -46,7 +47,8 @@ impl FileSystem {
                 if let Some(current) = current {
                     self.adopt_racer(number, &current);
                     if state.has_own_access || expected.version == 0 {
-                        self.narrow_winner(number, &key, &current).await?;
+                        // The order of the two modes is unknown, so this one only takes rights away.
+                        self.narrow(number, &key, &current).await?;
                     }
                 }
                 self.stale(number, &key);
@@ -84,24 +86,29 @@ impl FileSystem {
         }
     }
 
-    /// An empty draft with a mode of its own is dropped. Its order with the winner's is unknown, so it only takes rights away.
-    async fn narrow_winner(&self, number: u64, key: &str, winner: &Object) -> StoreResult<()> {
-        let theirs = Attr::of_file(winner, &self.options);
-        let mode = self.attr(number).map_or(theirs.mode, |own| own.mode & theirs.mode);
-        let attributes = Attr { mode, ..theirs }.changes_from(&theirs);
+    /// Takes from a version the rights that the inode's mode lacks. Returns the entries of the metadata that have changed.
+    pub(super) async fn narrow(
+        &self,
+        number: u64,
+        key: &str,
+        object: &Object,
+    ) -> StoreResult<BTreeMap<String, String>> {
+        let stored = Attr::of_file(object, &self.options);
+        let mode = self.attr(number).map_or(stored.mode, |own| own.mode & stored.mode);
+        let attributes = Attr { mode, ..stored }.changes_from(&stored);
         if attributes.is_empty() {
-            return Ok(());
+            return Ok(attributes);
         }
         let change =
-            Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(winner.version) };
+            Mutation::SetAttributes { key, attributes: &attributes, if_version: Some(object.version) };
         match self.patiently(|| self.store.mutate(change, None)).await {
-            Err(error) if is_transient(&error) => return Err(error),
+            Ok(_) => Ok(attributes),
+            Err(error) if is_transient(&error) => Err(error),
             Err(error) => {
-                tracing::warn!(?key, error = ?error.message, "a chmod has lost a race with another writer")
+                tracing::warn!(?key, error = ?error.message, "the stored version keeps its wider mode");
+                Ok(BTreeMap::new())
             }
-            Ok(_) => {}
         }
-        Ok(())
     }
 
     /// The commit of the draft replaces this version instead.

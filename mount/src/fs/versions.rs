@@ -267,7 +267,34 @@ impl FileSystem {
         };
         if let Some(mut state) = state {
             self.relocate(number, &mut state);
-            self.refresh(number, &mut state).await;
+            if state.draft.is_some() {
+                self.refresh_access(number, &mut state).await;
+            } else {
+                self.refresh(number, &mut state).await;
+            }
+        }
+    }
+
+    /// Shows another client's `chmod` or `chown` of a file with a draft. The commit inherits it anyway.
+    async fn refresh_access(&self, number: u64, state: &mut FileState) {
+        let is_open = state.draft.as_ref().is_some_and(|draft| !draft.journal.is_closed());
+        if !is_open || state.has_own_access || state.has_unsent_attributes() {
+            return;
+        }
+        let path = self.tree().inodes.get(number).ok().and_then(|inode| {
+            (inode.version != 0 && std::mem::take(&mut inode.is_outdated)).then(|| inode.path.clone())
+        });
+        let Some(path) = path else { return };
+        let current = within(REFRESH_LIMIT, self.store.stat(&path)).await;
+        let mut tree = self.tree();
+        let Ok(inode) = tree.inodes.get(number) else { return };
+        match current {
+            Ok(Some(object)) if state.base().is_some_and(|base| object.is(base)) => {
+                let Attr { mode, uid, gid, .. } = Attr::of_file(&object, &self.options);
+                inode.attr = Attr { mode, uid, gid, ..inode.attr };
+                state.replace_metadata(&object);
+            }
+            Ok(_) | Err(_) => inode.is_outdated |= current.is_err(),
         }
     }
 

@@ -239,6 +239,21 @@ async fn a_file_that_has_left_the_mount_gets_no_lock() {
 }
 
 #[tokio::test]
+async fn a_draft_hides_no_chmod() {
+    let (model, one, other) = site(false, b"old").await;
+    let file = one.open("f", Access::Write).await.unwrap();
+    one.write(file, 0, b"O").await;
+    other.fs.setattr(other.find("f").await.unwrap(), 0, chmod(0o640)).await.unwrap();
+    one.follow();
+    assert_eq!(one.fs.getattr(file.0).await.unwrap().attr.mode, 0o640);
+    one.fs.setattr(file.0, 0, chmod(0o600)).await.unwrap();
+    assert_eq!(model.object("f").labels.metadata["mode"], "100600");
+    one.fs.setattr(file.0, 0, chmod(0o640)).await.unwrap();
+    one.close(file).await.unwrap();
+    assert_eq!(model.object("f").labels.metadata["mode"], "100640");
+}
+
+#[tokio::test]
 async fn calls_by_name_do_not_wait_for_the_feed() {
     let (model, one, other) = site(false, b"old").await;
     let file = one.find("f").await.unwrap();
