@@ -386,14 +386,7 @@ impl Run {
                 self.cluster(Kind::ConvertReferences(c));
             }
             Op::Publish { key: k, profile } => self.publish(*k, *profile),
-            Op::Unpublish { nth } => {
-                let published = query::publications_page(&self.world.kv, 0, 9).unwrap();
-                if let Some((publication, _)) = published.get(usize::from(*nth)) {
-                    let publications = vec![*publication];
-                    let c = v1::Unpublish { publications, ..Default::default() };
-                    assert_eq!(self.user(Kind::Unpublish(c)).unwrap().count, 1);
-                }
-            }
+            Op::Unpublish { nth } => self.unpublish(*nth),
             Op::DropBucket { deletes_files } => self.drop_bucket(*deletes_files),
             Op::Retry => {
                 if let Some((command, result)) = self.last.clone() {
@@ -547,6 +540,20 @@ impl Run {
             ..Default::default()
         };
         self.user(Kind::Publish(c)).unwrap();
+    }
+
+    fn unpublish(&mut self, nth: u8) {
+        let published = query::publications_page(&self.world.kv, 0, 9).unwrap();
+        let Some((publication, row)) = published.get(usize::from(nth)) else { return };
+        let c = v1::Unpublish { publications: vec![*publication], ..Default::default() };
+        let outcome = self.user(Kind::Unpublish(c));
+        if row.bucket_id == self.bucket {
+            assert_eq!(outcome.unwrap().count, 1);
+        } else {
+            // Its bucket is deleted. It waits for the dropping queue, and gives nothing meanwhile.
+            assert_eq!(outcome.unwrap_err(), ErrorCode::NotFound);
+            assert!(!query::publication_gives(&self.world.kv, &self.world.viewer(self.ann), row).unwrap());
+        }
     }
 
     fn expire(&mut self) {
@@ -740,6 +747,17 @@ fn follow_the_model(from: u32, to: u32, ops: &[Op]) {
     assert_eq!((counters.files, counters.versions, counters.manifests), (0, 0, 0));
     assert_eq!((counters.chunks, counters.dropping, counters.deficits), (0, 0, 0));
     assert!(query::publications_page(&run.world.kv, 0, 1).unwrap().is_empty());
+}
+
+#[test]
+fn a_publication_gives_nothing_while_the_trash_of_its_deleted_bucket_is_purged() {
+    let ops = [
+        Op::Put { key: 0, guard: 0 },
+        Op::Publish { key: 0, profile: 1 },
+        Op::DropBucket { deletes_files: true },
+        Op::Unpublish { nth: 0 },
+    ];
+    follow_the_model(LATEST, LATEST, &ops);
 }
 
 proptest! {
