@@ -143,15 +143,14 @@ pub fn are_signed(request: &v1::CheckPiecesRequest, secret: &str) -> bool {
     })
 }
 
-/// The four steps from a secret to a signing key: DATE/REGION/SERVICE/aws4_request, with the day of `time`.
+/// The four steps from a secret to a signing key: DATE/REGION/SERVICE/aws4_request, with the day of `time`. Any region will
+/// do. MinIO's SDKs sign AssumeRole with an empty one.
 fn steps<'s>(service: &str, scope: &'s str, time: &str) -> Option<[&'s str; 4]> {
     let mut parts = scope.split('/');
     let steps = [parts.next()?, parts.next()?, parts.next()?, parts.next()?];
-    let [date, region, named, end] = steps;
-    let fits = parts.next().is_none()
-        && time.get(..8) == Some(date)
-        && !region.is_empty()
-        && (named, end) == (service, "aws4_request");
+    let [date, _region, named, end] = steps;
+    let fits =
+        parts.next().is_none() && time.get(..8) == Some(date) && (named, end) == (service, "aws4_request");
     fits.then_some(steps)
 }
 
@@ -315,12 +314,13 @@ mod tests {
             "",
             "20130524/us-east-1/s3",
             "20130525/us-east-1/s3/aws4_request",
-            "20130524//s3/aws4_request",
             "20130524/us-east-1/s3/aws4_request/",
         ] {
             let other = v1::SignatureV4 { scope: scope.into(), ..shown(good, EMPTY) };
             assert!(super::read(&other, "").is_none() && signature(&other, SECRET).is_none(), "{scope}");
         }
+        let no_region = v1::SignatureV4 { scope: "20130524//s3/aws4_request".into(), ..shown(good, EMPTY) };
+        assert!(super::read(&no_region, "").is_some() && signature(&no_region, SECRET).is_some());
     }
 
     /// The content of the example: 65,536 times `a`, 1,024 times, and the empty piece at the end.
