@@ -154,7 +154,7 @@ VALUES = {
     "Protocol": "https?",
     "RequestPayer": "requester",
     "ServerSideEncryption": "AES256",
-    "StorageClass": "STANDARD",
+    "StorageClass": "STANDARD|REDUCED_REDUNDANCY",
     "TaggingDirective": "COPY|REPLACE",
     "TransitionDefaultMinimumObjectSize": "all_storage_classes_128K",
     "Type": "CanonicalUser|AmazonCustomerByEmail|Group",

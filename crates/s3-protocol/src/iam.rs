@@ -81,7 +81,7 @@ fn of_headers(request: &S3Request, operation: Operation, is_sigv2: bool) -> Vec<
         let is_true = value.eq_ignore_ascii_case("true");
         // Many clients send one of these ACLs by default, and they let nobody else in.
         let is_private =
-            ["private", "bucket-owner-read", "bucket-owner-full-control"].contains(&value.as_str());
+            ["", "private", "bucket-owner-read", "bucket-owner-full-control"].contains(&value.as_str());
         let shares = name.starts_with("x-amz-grant-") || (name == "x-amz-acl" && !is_private);
         let needed: &[&'static str] = match name.as_str() {
             "x-amz-bypass-governance-retention" if is_true => &[BYPASS],

@@ -5,6 +5,8 @@ use dfs_types::Action;
 
 /// The header that makes a write a copy. Among the selectors of a row it stands for the header, not for a name in the query.
 pub const COPY_SOURCE: &str = "x-amz-copy-source";
+/// Headers that count as absent if they are empty. Applications send them for a setting that was left blank.
+pub const ABSENT_IF_EMPTY: [&str; 2] = ["x-amz-acl", "x-amz-storage-class"];
 
 /// What the path of a request names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -3,6 +3,7 @@
 //! this with all that botocore can send.
 
 use http::{HeaderMap, HeaderValue, Method};
+use s3_protocol::operation::ABSENT_IF_EMPTY;
 
 use super::access::no_addresses;
 use super::customer_key;
@@ -28,7 +29,8 @@ const HEADERS: &[(&str, &[&str])] = &[
     ("x-amz-object-lock-event-hold", &["OFF"]),
     ("x-amz-server-side-encryption", &["AES256"]),
     ("x-amz-server-side-encryption-bucket-key-enabled", &["false"]),
-    ("x-amz-storage-class", &["STANDARD"]),
+    // MinIO has the second too. The object gets the redundancy of its bucket, which is no less than was asked for.
+    ("x-amz-storage-class", &["STANDARD", "REDUCED_REDUNDANCY"]),
     ("x-amz-write-offset-bytes", &[]),
 ];
 
@@ -124,7 +126,9 @@ pub fn check(method: &Method, headers: &HeaderMap) -> Result<(), S3Error> {
         return Err(no_addresses());
     }
     for (name, accepted) in HEADERS {
-        let refused = headers.get_all(*name).iter().find(|value| !is_one_of(value, accepted));
+        let is_absent = |value: &HeaderValue| value.is_empty() && ABSENT_IF_EMPTY.contains(name);
+        let refused =
+            headers.get_all(*name).iter().find(|value| !is_one_of(value, accepted) && !is_absent(value));
         let Some(value) = refused else { continue };
         if VALUES.iter().any(|(known, values)| known == name && !is_one_of(value, values)) {
             let of_storage = *name == "x-amz-storage-class";
@@ -196,6 +200,9 @@ mod tests {
             ("x-amz-server-side-encryption-bucket-key-enabled", "False"),
             ("x-amz-server-side-encryption", "AES256"),
             ("x-amz-storage-class", "STANDARD"),
+            ("x-amz-storage-class", "REDUCED_REDUNDANCY"),
+            ("x-amz-storage-class", ""),
+            ("x-amz-acl", ""),
             ("x-amz-meta-x-amz-acl", "public-read"),
             ("x-amz-object-lock-event-hold", "OFF"),
             ("x-amz-user-agent", "aws-sdk-js"),

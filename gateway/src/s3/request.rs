@@ -15,7 +15,7 @@ use dfs_types::limits::MAX_DOCUMENT_BYTES;
 use http::header::CONTENT_LENGTH;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
-use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::operation::{ABSENT_IF_EMPTY, COPY_SOURCE};
 use s3_protocol::route::query_header;
 use s3_protocol::xml::XmlError;
 
@@ -65,6 +65,13 @@ impl Request {
                     head.headers.remove(&name);
                 }
                 head.headers.entry(name).or_insert(value);
+            }
+        }
+        // A write keeps an empty If-Match and fails, because it would replace what the caller wanted to check.
+        let of_read = head.method.is_safe().then_some("if-match");
+        for name in ABSENT_IF_EMPTY.into_iter().chain(of_read) {
+            if head.headers.get_all(name).iter().all(HeaderValue::is_empty) {
+                head.headers.remove(name);
             }
         }
         Self { gateway, caller, head, address, query, memory: OnceLock::new() }

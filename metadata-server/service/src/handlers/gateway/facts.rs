@@ -7,7 +7,7 @@ use dfs_types::limits::MAX_FACTS_BYTES;
 use metadata_core::authz::is_looked_at;
 use metadata_core::authz::policies::{DELIMITER, REFERER};
 use s3_protocol::S3Request;
-use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::operation::{ABSENT_IF_EMPTY, COPY_SOURCE};
 
 const DIRECTIVE: &str = "x-amz-metadata-directive";
 /// Policies see so much of the address of a web page. Tickets and commands carry it.
@@ -42,6 +42,7 @@ pub fn facts(request: &S3Request, referer: &str) -> Option<v1::RequestFacts> {
             let value = match &*name {
                 COPY_SOURCE => source?,
                 DIRECTIVE => source.and(Some(value))?,
+                name if value.is_empty() && ABSENT_IF_EMPTY.contains(&name) => return None,
                 _ => value,
             };
             is_looked_at(&name)
@@ -88,6 +89,7 @@ mod tests {
         assert_eq!(shown("PUT /photos/a", Some(("x-amz-acl", "private"))).unwrap(), ["x-amz-acl=private"]);
         assert_eq!(shown("PUT /photos/a?x-amz-acl=private", None).unwrap(), ["x-amz-acl=private"]);
         assert!(shown("PUT /photos/a?X-Amz-Date=7", Some(("x-amz-meta-a", "b"))).unwrap().is_empty());
+        assert!(shown("PUT /photos/a?x-amz-storage-class=", Some(("x-amz-acl", ""))).unwrap().is_empty());
         let source = Some((COPY_SOURCE, "open/b?x=.jpg"));
         assert_eq!(shown("PUT /photos/a", source).unwrap(), ["x-amz-copy-source=open/b"]);
         assert!(shown("POST /photos/a?uploads", source).unwrap().is_empty());
