@@ -163,6 +163,7 @@ async fn serve(
 /// that the gateway keeps for other callers, and answers only with an error that follows from the request alone.
 async fn check_and_run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {
     refused::check(&request.head.method, request.headers())?;
+    refused::check_minio_extensions(operation, request.headers())?;
     locks::check(operation, request.headers())?;
     request.check_owner("x-amz-expected-bucket-owner", &request.address.bucket).await?;
     let mut answer = run_boxed(operation, request, body).await?;

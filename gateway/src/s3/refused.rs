@@ -3,6 +3,7 @@
 //! this with all that botocore can send.
 
 use http::{HeaderMap, HeaderValue, Method};
+use s3_protocol::Operation;
 use s3_protocol::operation::ABSENT_IF_EMPTY;
 
 use super::access::no_addresses;
@@ -150,6 +151,30 @@ pub fn check(method: &Method, headers: &HeaderMap) -> Result<(), S3Error> {
     match headers.keys().map(http::HeaderName::as_str).find(is_unknown) {
         Some(name) => Err(S3Error::new("NotImplemented", format!("the header {name} is not supported"))),
         None => Ok(()),
+    }
+}
+
+/// Refuses the headers with which MinIO gives an operation another meaning. The usual operation would succeed, and the client
+/// would report what has not happened.
+///
+/// # Errors
+/// `NotImplemented` with what to do instead.
+pub fn check_minio_extensions(operation: Operation, headers: &HeaderMap) -> Result<(), S3Error> {
+    let (name, message) = match operation {
+        Operation::PutObject => (
+            "x-amz-meta-snowball-auto-extract",
+            "the server does not extract archives (snowball uploads): upload the files one by one",
+        ),
+        Operation::DeleteObject => (
+            "x-minio-force-delete",
+            "deleting a prefix in one request (mc rm --purge) is not supported: list the versions and delete them, \
+             as mc rm --recursive --versions does",
+        ),
+        _ => return Ok(()),
+    };
+    match headers.get_all(name).iter().any(|value| is_one_of(value, &["true", "t", "1"])) {
+        true => Err(S3Error::new("NotImplemented", message)),
+        false => Ok(()),
     }
 }
 
