@@ -11,6 +11,8 @@ use super::versions;
 use super::xml::Writer;
 use crate::fault::Fault;
 
+pub const SESSION_EXPIRED: &str = "these temporary credentials have expired: get new ones";
+
 /// The codes that are answered, and their statuses.
 const CODES: &[(&str, u16)] = &[
     ("AccessControlListNotSupported", 400),
@@ -24,6 +26,7 @@ const CODES: &[(&str, u16)] = &[
     ("BucketNotEmpty", 409),
     ("EntityTooLarge", 400),
     ("EntityTooSmall", 400),
+    ("ExpiredToken", 400),
     ("IllegalVersioningConfigurationException", 400),
     ("IncompleteBody", 400),
     ("InternalError", 500),
@@ -191,6 +194,7 @@ impl From<Fault> for S3Error {
                 AdmitRefusal::UnknownKey => {
                     Self::new("InvalidAccessKeyId", "there is no such S3 key, or it has ended")
                 }
+                AdmitRefusal::SessionExpired => Self::new("ExpiredToken", SESSION_EXPIRED),
                 AdmitRefusal::WrongSignature => {
                     Self::new("SignatureDoesNotMatch", "the signature is not that of this request and key")
                 }

@@ -54,6 +54,7 @@ fn refused(refusal: AdmitRefusal) -> Response {
         AdmitRefusal::UnknownKey => {
             ("InvalidClientTokenId", "there is no such S3 key, it has ended, or its session token is wrong")
         }
+        AdmitRefusal::SessionExpired => ("ExpiredToken", crate::s3::error::SESSION_EXPIRED),
         AdmitRefusal::WrongSignature => {
             ("SignatureDoesNotMatch", "the signature is not that of this request and key")
         }

@@ -381,7 +381,7 @@ mod tests {
             );
             world.decide(Shown::V4(shown.clone())).err()
         });
-        assert_eq!(refusals, [None, Some(AdmitRefusal::UnknownKey), Some(AdmitRefusal::UnknownKey)]);
+        assert_eq!(refusals, [None, Some(AdmitRefusal::SessionExpired), Some(AdmitRefusal::SessionExpired)]);
     }
 
     /// Members of release 0.10 skip the field with the policy, and must then find nothing in the ticket.

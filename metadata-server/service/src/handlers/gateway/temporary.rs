@@ -9,7 +9,7 @@ use dfs_proto::v1::AdmitRefusal;
 use dfs_proto::v1::admit_request::Shown;
 use dfs_types::limits::MAX_SESSION_POLICY_BYTES;
 use dfs_types::{DfsError, ErrorCode};
-use metadata_core::apply::{RELEASE_0_11, require_level};
+use metadata_core::apply::{RELEASE_0_11, RELEASE_0_12, require_level};
 use metadata_core::authz::{SessionRequest, TicketScope, Viewer, session_refusal};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
@@ -87,6 +87,9 @@ pub(super) fn check(
         .expires_ms
         .saturating_sub(clock.cluster_ms)
         .min(key.expires_unix_ms.saturating_sub(clock.unix_ms));
+    if remaining_ms == 0 && require_level(kv, RELEASE_0_12).is_ok() {
+        return Err(AdmitRefusal::SessionExpired.into());
+    }
     if remaining_ms == 0 || (row.identity.is_none() && require_level(kv, RELEASE_0_11).is_err()) {
         return Err(AdmitRefusal::UnknownKey.into());
     }
