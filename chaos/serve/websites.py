@@ -111,6 +111,9 @@ def index_and_error_page():
         response = expect(path, 404, PAGES["404.html"], headers={"Range": "bytes=0-1", "If-None-Match": "*"})
         shown.append({name: value for name, value in response.getheaders() if name not in ("date", "x-request-id")})
     assert all(headers == shown[0] for headers in shown) and "etag" not in shown[0], shown
+    for key in ["/404.html", "404.html"]:
+        s3.put_bucket_website(Bucket="blog", WebsiteConfiguration=INDEX | {"ErrorDocument": {"Key": key}})
+        expect("/nothing", 404, PAGES["404.html"])
     expect("/%ff", 400)
     for method in ["PUT", "POST", "DELETE"]:
         assert expect("/index.html", 405, method=method).headers["allow"] == "GET, HEAD"

@@ -118,9 +118,12 @@ impl Visit<'_> {
         if !is_folder && self.read(&format!("{key}/{index}"), &Method::HEAD, &[]).await?.is_some() {
             return redirect(StatusCode::FOUND, &locations::of_folder(key, self.head.uri.query()));
         }
-        let Some(mut response) = self.read(&website.error_document, method, &[]).await? else {
-            return Ok(status_page(StatusCode::NOT_FOUND));
-        };
+        let mut page = self.read(&website.error_document, method, &[]).await?;
+        // People write the document as a path. A key may begin with a slash too, so that one comes first.
+        if let Some(key) = website.error_document.strip_prefix('/').filter(|_| page.is_none()) {
+            page = self.read(key, method, &[]).await?;
+        }
+        let Some(mut response) = page else { return Ok(status_page(StatusCode::NOT_FOUND)) };
         *response.status_mut() = StatusCode::NOT_FOUND;
         // These are about the error document, and not about the URL.
         for name in [ETAG, LAST_MODIFIED, ACCEPT_RANGES, LOCATION] {
