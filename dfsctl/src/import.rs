@@ -9,6 +9,7 @@ use dfs_transfer::import::{
     finish_without_source,
 };
 use serde::Serialize;
+use tokio::io::AsyncReadExt as _;
 use tool_kit::address::Address;
 use zeroize::Zeroizing;
 
@@ -155,9 +156,12 @@ impl ImportFlags {
     async fn plan(self, reopen: bool, context: &Context) -> Result<ServerImport<'_>, CliError> {
         let mut export = None;
         if let Some(file) = &self.iam {
-            let archive = tokio::fs::read(file).await.map(Zeroizing::new);
-            let archive =
-                archive.map_err(|error| CliError::io(format_args!("reading {}", file.display()), error))?;
+            // All its room at once, because a buffer that grows leaves copies of the secrets behind.
+            let mut archive = Zeroizing::new(Vec::with_capacity(IamExport::MAX_BYTES + 1));
+            let limit = IamExport::MAX_BYTES as u64 + 1;
+            let read =
+                async { tokio::fs::File::open(file).await?.take(limit).read_to_end(&mut archive).await };
+            read.await.map_err(|error| CliError::io(format_args!("reading {}", file.display()), error))?;
             export = Some(IamExport::read(&archive)?);
         }
         let (s3, client) = (self.s3.open(context.output).await?, context.client().await?);

@@ -8,6 +8,9 @@ use serde_json::Value;
 use tool_kit::CliError;
 use zeroize::Zeroizing;
 
+/// Most objects, lists and commas in one file. A parsed object takes about 600 bytes, however short its text is.
+const MAX_FILE_VALUES: usize = 250_000;
+
 /// MinIO's users, groups, service accounts and policies.
 pub struct IamExport {
     pub(super) policies: BTreeMap<String, Value>,
@@ -70,9 +73,15 @@ impl From<String> for Secret {
 }
 
 impl IamExport {
+    /// The limit of the ZIP file, and of each file in it.
+    pub const MAX_BYTES: usize = 16 << 20;
+
     /// Reads the ZIP file.
     pub fn read(archive: &[u8]) -> Result<Self, CliError> {
-        Self::from_files(&|name| super::zip::file(archive, name))
+        if archive.len() > Self::MAX_BYTES {
+            return Err(too_large("the file in --iam"));
+        }
+        Self::from_files(&|name| super::zip::file(archive, name, Self::MAX_BYTES))
     }
 
     /// Each file must be there, because any of them can hold a Deny.
@@ -96,8 +105,18 @@ fn table<T: DeserializeOwned>(files: Files<'_>, name: &str) -> Result<BTreeMap<S
             .with_hint("name the ZIP file that `mc admin cluster iam export ALIAS` writes")
     };
     let content = files(name).ok_or_else(|| unusable("is missing or damaged".to_owned()))?;
+    let values = content.iter().filter(|byte| matches!(byte, b'{' | b'[' | b',')).count();
+    if content.len() > IamExport::MAX_BYTES || values > MAX_FILE_VALUES {
+        return Err(too_large(&format!("{name} of the file in --iam")));
+    }
     let table: Option<BTreeMap<String, T>> = serde_json::from_slice(&content).map_err(|error| {
         unusable(format!("has an unknown form at line {}, column {}", error.line(), error.column()))
     })?;
     Ok(table.unwrap_or_default())
+}
+
+fn too_large(what: &str) -> CliError {
+    let mebibytes = IamExport::MAX_BYTES >> 20;
+    CliError::usage(format!("{what} is too large (limit {mebibytes} MiB, and {MAX_FILE_VALUES} JSON values)"))
+        .with_hint("name the ZIP file that `mc admin cluster iam export ALIAS` writes")
 }

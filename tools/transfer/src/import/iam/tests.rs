@@ -277,6 +277,37 @@ fn a_bucket_policy_of_minio_concerns_only_anonymous_callers() {
     assert_eq!(shown(&grants, "*"), [r#"Allow PutObject new/in/* {"Null":{"aws:username":["true"]}}"#]);
 }
 
+/// An archive whose one file is deflated, with the fields that the reader looks at.
+fn archive_of(name: &str, content: &[u8]) -> Vec<u8> {
+    let mut encoder = flate2::write::DeflateEncoder::new(vec![0; 30], flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, content).unwrap();
+    let mut archive = encoder.finish().unwrap();
+    let mut checksum = flate2::Crc::new();
+    checksum.update(content);
+    let (directory, mut entry, mut end) = (archive.len(), [0; 46], [0; 22]);
+    let sizes = [(20, directory - 30), (24, content.len()), (28, name.len())];
+    for (at, value) in [(10, 8), (16, checksum.sum() as usize)].into_iter().chain(sizes) {
+        entry[at..at + 4].copy_from_slice(&value.to_le_bytes()[..4]);
+    }
+    end[..4].copy_from_slice(b"PK\x05\x06");
+    end[10] = 1;
+    end[16..20].copy_from_slice(&directory.to_le_bytes()[..4]);
+    archive.extend([&entry[..], name.as_bytes(), &end[..]].concat());
+    archive
+}
+
+#[test]
+fn a_small_archive_cannot_take_much_memory() {
+    let message = |archive: &[u8]| IamExport::read(archive).err().unwrap().message;
+    assert!(message(&archive_of("policies.json", b"{}")).contains("users.json is missing"));
+    let objects = format!(r#"{{"a": [{}0]}}"#, r#"{"":0},"#.repeat(200_000));
+    for content in [objects.into_bytes(), vec![b' '; IamExport::MAX_BYTES + 2]] {
+        let found = message(&archive_of("policies.json", &content));
+        assert!(found.starts_with("policies.json of the file in --iam is too large"), "{found}");
+    }
+    assert!(message(&vec![0; IamExport::MAX_BYTES + 1]).starts_with("the file in --iam is too large"));
+}
+
 #[test]
 fn an_error_does_not_quote_the_file() {
     let error = export(&json!({"users": {"ann": "the-secret"}})).err().unwrap();

@@ -5,10 +5,10 @@ use std::io::Read as _;
 use zeroize::Zeroizing;
 
 const END_OF_DIRECTORY: &[u8] = b"PK\x05\x06";
-const MAX_FILE_BYTES: usize = 256 << 20;
 
-/// The file whose path ends with this name. None: it is missing or damaged.
-pub(super) fn file(archive: &[u8], name: &str) -> Option<Zeroizing<Vec<u8>>> {
+/// The file whose path ends with this name. None: it is missing or damaged. A file of more than `max_bytes` is cut off one byte
+/// behind that limit, and not checked.
+pub(super) fn file(archive: &[u8], name: &str, max_bytes: usize) -> Option<Zeroizing<Vec<u8>>> {
     let number = |at: usize, bytes: usize| {
         let field = archive.get(at..at.checked_add(bytes)?)?;
         Some(field.iter().rev().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
@@ -26,7 +26,7 @@ pub(super) fn file(archive: &[u8], name: &str) -> Option<Zeroizing<Vec<u8>>> {
         let header = number(entry + 42, 4)?;
         let start = header + 30 + number(header + 26, 2)? + number(header + 28, 2)?;
         let stored = archive.get(start..)?.get(..number(entry + 20, 4)?)?;
-        let size = number(entry + 24, 4).filter(|size| *size <= MAX_FILE_BYTES)?;
+        let size = number(entry + 24, 4)?.min(max_bytes + 1);
         let mut content = Zeroizing::new(vec![0; size]);
         match number(entry + 10, 2)? {
             0 => std::io::Cursor::new(stored).read_exact(&mut content).ok()?,
@@ -35,7 +35,7 @@ pub(super) fn file(archive: &[u8], name: &str) -> Option<Zeroizing<Vec<u8>>> {
         }
         let mut checksum = flate2::Crc::new();
         checksum.update(&content);
-        return (checksum.sum() as usize == number(entry + 16, 4)?).then_some(content);
+        return (size > max_bytes || checksum.sum() as usize == number(entry + 16, 4)?).then_some(content);
     }
     None
 }
