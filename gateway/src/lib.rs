@@ -79,6 +79,8 @@ pub struct Behaviour {
     pub region: String,
     /// Domains for virtual-hosted-style requests, from [`virtual_host::domains`].
     pub hosts: Vec<String>,
+    /// The CORS rules on the port for S3 of each bucket that has none.
+    pub default_cors: Vec<dfs_client::v1::CorsRule>,
     /// Longer objects that come in one request get no MD5 hash as their ETag, unless the caller sends one. It would take
     /// more time than everything else.
     pub md5_bytes: u64,

@@ -84,6 +84,9 @@ pub struct Settings {
     /// Domains for virtual-hosted-style requests: s3.example.com for BUCKET.s3.example.com.
     #[arg(long, value_delimiter = ',')]
     pub s3_hosts: Vec<String>,
+    /// Origins whose pages may use S3 in every bucket that has no CORS rules, such as https://app.example.com or *.
+    #[arg(long, value_delimiter = ',')]
+    pub cors_origins: Vec<String>,
     /// Domains for IPFS subdomain requests, as in CID.ipfs.example.com.
     #[arg(long, value_delimiter = ',')]
     pub ipfs_hosts: Vec<String>,
@@ -144,6 +147,7 @@ impl Default for Settings {
             socket_dir: None,
             region: Some("us-east-1".to_owned()),
             s3_hosts: Vec::new(),
+            cors_origins: Vec::new(),
             ipfs_hosts: Vec::new(),
             website_hosts: Vec::new(),
             web_url: None,
@@ -232,6 +236,7 @@ impl Settings {
             behaviour: Behaviour {
                 region: required(self.region.clone(), "region")?,
                 hosts: s3_hosts,
+                default_cors: crate::cors::default_rules(&self.cors_origins),
                 md5_bytes: self.md5_bytes.unwrap_or_default(),
             },
             console: self.console()?,

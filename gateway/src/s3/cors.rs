@@ -28,10 +28,12 @@ pub async fn preflight(gateway: &Gateway, head: &Parts) -> Result<Response, S3Er
     let page = Page::of(head).filter(|page| page.asks).ok_or_else(|| {
         S3Error::new("BadRequest", "the headers origin and access-control-request-method are needed")
     })?;
-    let answer = cors::preflight(gateway, &address.bucket, &page).await.map_err(|no| match no {
-        Refusal::Forbidden => S3Error::new("AccessForbidden", "no CORS rule of the bucket allows this"),
-        Refusal::Failed(error) => error.into(),
-    })?;
+    let answer = cors::preflight(gateway, &address.bucket, &page, &gateway.behaviour.default_cors)
+        .await
+        .map_err(|no| match no {
+            Refusal::Forbidden => S3Error::new("AccessForbidden", "no CORS rule of the bucket allows this"),
+            Refusal::Failed(error) => error.into(),
+        })?;
     Ok((StatusCode::OK, answer).into_response())
 }
 

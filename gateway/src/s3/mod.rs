@@ -104,7 +104,8 @@ pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extr
         error.about(uri.path()).into_response()
     });
     if let Some((page, bucket)) = page {
-        Box::pin(crate::cors::show(gateway, &bucket, &page, answer.headers_mut())).await;
+        let defaults = &gateway.behaviour.default_cors;
+        Box::pin(crate::cors::show(gateway, &bucket, &page, defaults, answer.headers_mut())).await;
     }
     if let Some(id) = request_id::current() {
         answer.headers_mut().insert(REQUEST_ID, id.header());

@@ -22,13 +22,13 @@ pub async fn middleware(State(gateway): State<Gateway>, request: Request, next: 
     }
     let mut answer = next.run(Request::from_parts(head, body)).await;
     if let Some((page, bucket)) = asked {
-        cors::show(&gateway, &bucket, &page, answer.headers_mut()).await;
+        cors::show(&gateway, &bucket, &page, &[], answer.headers_mut()).await;
     }
     answer
 }
 
 async fn preflight(gateway: &Gateway, bucket: &str, page: &Page) -> Response {
-    match cors::preflight(gateway, bucket, page).await {
+    match cors::preflight(gateway, bucket, page, &[]).await {
         Ok(answer) => (StatusCode::NO_CONTENT, answer).into_response(),
         Err(Refusal::Failed(error)) => Problem::from(error).into_response(),
         Err(Refusal::Forbidden) => {

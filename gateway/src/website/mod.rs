@@ -79,7 +79,7 @@ impl Visit<'_> {
         let Some(website) = &*website else { return Ok(status_page(StatusCode::NOT_FOUND)) };
         let page = Page::of(head);
         if let Some(page) = page.as_ref().filter(|page| page.asks) {
-            return match cors::preflight(gateway, bucket, page).await {
+            return match cors::preflight(gateway, bucket, page, &[]).await {
                 Ok(headers) => Ok((StatusCode::OK, headers).into_response()),
                 Err(Refusal::Forbidden) => Ok(status_page(StatusCode::FORBIDDEN)),
                 Err(Refusal::Failed(error)) => Err(error.into()),
@@ -98,7 +98,7 @@ impl Visit<'_> {
             redirect(StatusCode::MOVED_PERMANENTLY, &location)?
         };
         if let Some(page) = page {
-            cors::show(gateway, bucket, &page, response.headers_mut()).await;
+            cors::show(gateway, bucket, &page, &[], response.headers_mut()).await;
         }
         Ok(response)
     }

@@ -99,7 +99,12 @@ impl Bench {
             socket_dir: None,
             memory: gateway::memory::MemoryPlan::LEAST,
             cache_bytes: GATEWAY_CACHE_BYTES,
-            behaviour: Behaviour { region: "us-east-1".to_owned(), hosts: Vec::new(), md5_bytes: 64 * MIB },
+            behaviour: Behaviour {
+                region: "us-east-1".to_owned(),
+                hosts: Vec::new(),
+                default_cors: Vec::new(),
+                md5_bytes: 64 * MIB,
+            },
             ipfs: ipfs::Options { hosts: vec!["localhost".to_owned()], denylist, ..Default::default() },
             websites: Default::default(),
         };
