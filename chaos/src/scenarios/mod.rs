@@ -410,6 +410,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve_access::SERVE_PROXIES,
     serve_access::SERVE_WEBSITES,
     serve_access::SERVE_ADDRESSES,
+    serve_access::SERVE_LIKE_MINIO,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,
     shared_buckets::EDIT_LEVEL,

@@ -43,6 +43,23 @@ pub const SERVE_ADDRESSES: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const SERVE_LIKE_MINIO: Scenario = Scenario {
+    name: "serve-like-minio",
+    about: "serve applies MinIO's variables for domains and CORS origins, and names the others. It takes the empty values that \
+            MinIO takes, and refuses MinIO's own operations.",
+    run: like_minio,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+fn like_minio(_: &Context) -> Result<()> {
+    let (folder, mc) =
+        (tempfile::tempdir()?, needs::installed("programs.sh", "chaos/s3/programs.txt")?.join("mc"));
+    let status = script("serve/like_minio.py", folder.path())?.env("MC", mc).status()?;
+    ensure!(status.success(), "like_minio.py has failed: see above");
+    Ok(())
+}
+
 fn addresses(_: &Context) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let python = Command::new(needs::program(&["python3"], "python3")?);

@@ -32,6 +32,7 @@ mod kit;
 mod label;
 mod manifest;
 mod membership;
+mod minio_variables;
 mod network;
 mod processes;
 mod refill;
@@ -134,6 +135,7 @@ async fn serve(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         offer,
     };
     let (pair, buckets) = (RootKey::from_variables(context.output)?, FirstBuckets::from_variables()?);
+    minio_variables::warn_of_unused(context.output);
     let mut instance = Instance::open(&options, context.output).await?;
 
     let work = Box::pin(async {

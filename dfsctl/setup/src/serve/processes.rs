@@ -18,7 +18,7 @@ use super::instance::Instance;
 use super::kit::{MASTER_KEY, key_command};
 use super::manifest::{LocalServer, Phase};
 use super::network::LOOPBACK;
-use super::{variable, variables};
+use super::{minio_variables, variable, variables};
 use crate::CliError;
 use crate::dev::restart::{Invocation, Supervised};
 use crate::dev::spawn::{TRANSFER_MEMORY_VARIABLE, find_program};
@@ -117,6 +117,9 @@ impl Instance {
             (server.role == ServerRole::Chunk).then(|| (TRANSFER_MEMORY_VARIABLE, self.transfer_memory()));
         for (name, value) in defaults.chain(sockets.map(|dir| ("DFS_SOCKET_DIR", dir.into()))).chain(memory) {
             changes.extend(variable(name).is_none().then(|| (name.to_owned(), Some(value))));
+        }
+        if server.role == ServerRole::Gateway {
+            changes.extend(minio_variables::translated(&|name| std::env::var_os(name)));
         }
         // The server opens its data directory through this one, which keeps the lock for as long as the server runs.
         let dir = match server.role {
