@@ -42,7 +42,8 @@ async fn a_holder_is_refused_every_operation_outside_the_folder() {
     let server = TestServer::start().await;
     let (mut ann, mut jonas, things) = with_holder(&server).await;
     for (operation, need) in OPERATIONS {
-        if *operation != "GetBucket" && ![Need::Anything, Need::Whole, Need::User].contains(&need(&things)) {
+        let is_tried_below = ["GetBucket", "NewReaders"].contains(operation);
+        if !is_tried_below && ![Need::Anything, Need::Whole, Need::User].contains(&need(&things)) {
             let answer = try_one(&mut jonas, &things, operation).await;
             assert!(answer.is_some_and(is_refusal), "{operation}: {answer:?}");
         }
@@ -53,6 +54,16 @@ async fn a_holder_is_refused_every_operation_outside_the_folder() {
     assert_eq!(ann.get_bucket(get()).await.unwrap().into_inner().permissions, []);
     assert_eq!(jonas.get_bucket(get()).await.unwrap().into_inner().usage, None);
     assert_eq!(jonas.list_buckets(v1::ListBucketsRequest::default()).await.unwrap().into_inner().buckets, []);
+
+    // A move that the holder could not carry out tells nothing of who would read the file.
+    ann.share_folder(share("/photos/other/", "bob", READ)).await.unwrap();
+    let arrival =
+        v1::Arrival { from: "/photos/x".into(), to: "/photos/other/y".into(), ..Default::default() };
+    let readers = || v1::NewReadersRequest { arrivals: vec![arrival.clone()], ..Default::default() };
+    for (client, count) in [(&mut ann, 1), (&mut jonas, 0)] {
+        let page = client.new_readers(readers()).await.unwrap().into_inner();
+        assert_eq!((page.readers.len(), page.more, page.next_cursor.as_str()), (count, 0, ""));
+    }
 
     // A rename into the folder does not tell the old name, and no cursor leaves the folder.
     let (from, to) = ("/photos/x".into(), "/photos/mine/y".into());
