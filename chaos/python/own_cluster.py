@@ -20,9 +20,7 @@ def own_cluster(gateways=0, **settings):
         yield
         return
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    # A new network namespace has its loopback interface down.
-    if b",UP" not in run("ip", "link", "show", "lo"):
-        run("ip", "link", "set", "lo", "up")
+    raise_loopback()
     with tempfile.TemporaryDirectory(prefix="chaos-", ignore_cleanup_errors=True) as folder:
         top, before = Path(folder), Path.cwd()
         os.environ.update(DFSCTL_CONFIG=str(top / "cluster/dfsctl.toml"), XDG_STATE_HOME=str(top / "state"))
@@ -35,3 +33,9 @@ def own_cluster(gateways=0, **settings):
         finally:
             os.chdir(before)
             dfsctl("dev down", code=None)
+
+
+def raise_loopback():
+    """A new network namespace has its loopback interface down."""
+    if b",UP" not in run("ip", "link", "show", "lo"):
+        run("ip", "link", "set", "lo", "up")
