@@ -1,8 +1,9 @@
-"""Shrinks the script of a fault. Each attempt needs new servers, so a guess comes before delta debugging."""
+"""Shrinks the script of a fault. Each attempt needs new servers, so guesses come before delta debugging."""
 
 import re
 
 from calls import Call
+from names import BUCKETS
 from play import Fault, is_call, play
 from seeded import shrink
 
@@ -22,9 +23,8 @@ def smallest(fault: Fault, seconds: float) -> Fault:
         return bool(found)
 
     optional = [index for index in range(len(steps)) if index not in fixed]
-    related = related_steps(fault)
-    guess = [index for index in optional if index in related]
-    shrink(guess if still_fails(guess) else optional, still_fails, seconds)
+    guesses = (sorted(related_steps(fault, writers) - set(fixed)) for writers in ("root$", ""))
+    shrink(next(filter(still_fails, guesses), optional), still_fails, seconds)
     return best
 
 
@@ -38,8 +38,11 @@ def is_fixed(steps: list[str], index: int) -> bool:
     return steps[index].startswith(("dfsctl", "switch", "mc admin cluster", *rights))
 
 
-def related_steps(fault: Fault) -> set[int]:
-    """The calls on the object that the fault names, the set-up of its bucket, and all that defines their callers."""
+def related_steps(fault: Fault, writers: str) -> set[int]:
+    """The fault's call, earlier writes to its object and bucket, and all that defines their callers.
+
+    `writers` is a regular expression for the callers of those writes.
+    """
     steps, call = fault.steps, fault.call
     if not call:
         return set(range(len(steps)))
@@ -49,8 +52,9 @@ def related_steps(fault: Fault) -> set[int]:
         if not is_call(step):
             return step.startswith("mc anonymous") and f"ALIAS/{call.bucket}" in step
         other = Call.parse(step)
-        is_setup = other.caller == "root" and other.name == "CreateBucket"
-        return other == call or is_setup or (other.writes and (other.bucket, other.key) in targets)
+        is_setup = other.caller == "root" and other.name == "CreateBucket" and other.bucket in BUCKETS
+        prepares = other.writes and (other.bucket, other.key) in targets and bool(re.match(writers, other.caller))
+        return other == call or is_setup or prepares
 
     kept = {index for index, step in enumerate(steps) if touches(step)}
     while True:
