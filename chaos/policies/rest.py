@@ -55,9 +55,10 @@ class Rest:
 
     def allows(self, call: Call, version: str | None) -> bool | None:
         """Sends the REST request that does the same as the call. Returns None if there is no such request."""
+        address = call.options.get("from", ADDRESS)
 
         def attempt(method: str, route: str, body: object = None, **query: str) -> bool:
-            return self.send(call.caller, method, route, body, call.options.get("from", ADDRESS), **query).allowed
+            return self.send(call.caller, method, route, body, address, **query).allowed
 
         # Tags, ACLs and locks need rights that the REST request does not need.
         has_more = any(name.startswith("x-amz-") and name != "x-amz-copy-source" for name in call.options)
@@ -70,7 +71,9 @@ class Rest:
             case "ListObjects" | "ListObjectsV2":
                 return attempt("GET", "/files", prefix=path)
             case "ListObjectVersions":
-                return attempt("GET", "/files", prefix=path, include_deleted="true")
+                # Only deleted files are more than a plain listing shows.
+                listing = self.send(call.caller, "GET", "/files", None, address, prefix=path, include_deleted="true")
+                return any(file["deleted"] for file in entries(listing, "files"))
             case "PutObject":
                 return attempt("POST", "/files", {"path": path})
             case "CopyObject" if source := self.file_id(*call.source):
