@@ -10,7 +10,9 @@ and two later buckets. Bucket policies are edited between the calls.
 3. Both have the same versions after the move, after each write and at the end. The same objects are public at the end.
 4. REST allows an imported user nothing that the cluster's S3 has denied.
 
-differences.py has all the exceptions. Other error codes are not compared, and neither are headers.
+differences.py has all the exceptions. Other error codes are not compared, and neither are headers. An error such as
+NoSuchTagSet or BucketAlreadyOwnedByYou counts as allowed. A call is skipped if one server lacks its session, upload or
+version, or if its object already differs.
 
 At the end the shortest script of each kind of fault is shrunk and printed. play.py explains its lines. Start it so:
 
@@ -71,7 +73,12 @@ def report(by_seed: dict[int, Fault]) -> None:
 def replay(file: str) -> bool:
     outcome = play([line.strip() for line in Path(file).read_text().splitlines() if line.strip()])
     print("\n".join(f"FAILED: {fault.kind}\n  {fault.detail}" for fault in outcome.faults.values()) or "ok")
+    print_counts(outcome.counts)
     return bool(outcome.faults)
+
+
+def print_counts(counts: Counter[str]) -> None:
+    print("\ncalls: " + ", ".join(f"{count} {name}" for name, count in sorted(counts.items())))
 
 
 def main() -> bool:
@@ -82,8 +89,7 @@ def main() -> bool:
     kinds = sorted({kind for outcome in outcomes.values() for kind in outcome.faults})
     for kind in kinds:
         report({seed: outcome.faults[kind] for seed, outcome in outcomes.items() if kind in outcome.faults})
-    counts = sum((outcome.counts for outcome in outcomes.values()), Counter[str]())
-    print("\ncalls: " + ", ".join(f"{count} {name}" for name, count in sorted(counts.items())))
+    print_counts(sum((outcome.counts for outcome in outcomes.values()), Counter[str]()))
     failed = sum(bool(outcome.faults) for outcome in outcomes.values())
     print(f"{len(outcomes)} seeds, {failed} failed, {len(kinds)} kinds of fault")
     return bool(kinds)
