@@ -1,6 +1,7 @@
 """The scenario serve-like-minio: variables, headers and commands that were written for MinIO meet `dfsctl serve`."""
 
 import http.client
+import json
 import os
 import re
 from contextlib import closing
@@ -92,6 +93,22 @@ def empty_values_are_absent():
     assert expect(200, "GET", "/blank/a", {"If-Match": ""}).body == b"first"
 
 
+def an_empty_acl_hides_no_other_from_the_gateway():
+    """The policy saw `private`, while the gateway saw no ACL in the request and took the one in its body."""
+    condition = {"StringNotEquals": {"s3:x-amz-acl": "private"}}
+    deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObjectAcl", "Condition": condition}
+    s3.put_bucket_policy(Bucket="blank", Policy=json.dumps({"Statement": deny | {"Resource": "arn:aws:s3:::blank/*"}}))
+    owner = s3.get_bucket_acl(Bucket="blank")["Owner"]["ID"]
+    public = f"""<AccessControlPolicy><Owner><ID>{owner}</ID></Owner><AccessControlList><Grant>
+        <Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="Group">
+        <URI>http://acs.amazonaws.com/groups/global/AllUsers</URI></Grantee><Permission>READ</Permission>
+        </Grant></AccessControlList></AccessControlPolicy>""".encode()
+    expect(403, "PUT", "/blank/a?acl", {"x-amz-acl": ""}, public)
+    expect(400, "PUT", "/blank/a?acl&x-amz-acl=private", {"x-amz-acl": ""}, public)
+    expect(400, "PUT", "/blank/a?acl&x-amz-acl=&x-amz-acl=private", {}, public)
+    assert len(s3.get_object_acl(Bucket="blank", Key="a")["Grants"]) == 1
+
+
 def a_role_is_assumed_without_a_region():
     form = {"Content-Type": "application/x-www-form-urlencoded"}
     body = b"Action=AssumeRole&DurationSeconds=3600&Version=2011-06-15"
@@ -116,6 +133,7 @@ with serving("--plain-http", "--listen=127.0.0.1", **VARIABLES):
         the_domain_names_the_bucket,
         origins_hold_until_a_bucket_has_rules,
         empty_values_are_absent,
+        an_empty_acl_hides_no_other_from_the_gateway,
         a_role_is_assumed_without_a_region,
         minios_own_operations_are_refused,
     ]:

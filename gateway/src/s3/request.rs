@@ -54,8 +54,17 @@ impl Request {
         let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
         let is_empty = head.method == Method::PUT
             && head.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");
+        // A write keeps an empty If-Match and fails, because it would replace what the caller wanted to check.
+        let of_read = head.method.is_safe().then_some("if-match");
+        for name in ABSENT_IF_EMPTY.into_iter().chain(of_read) {
+            if head.headers.get_all(name).iter().all(HeaderValue::is_empty) {
+                head.headers.remove(name);
+            }
+        }
         for (name, value) in &query {
             let header = query_header(name).filter(|name| counts_in_query(name.as_str(), value, is_empty));
+            let header =
+                header.filter(|name| !(value.is_empty() && ABSENT_IF_EMPTY.contains(&name.as_str())));
             // The body is then held to this length. Only the signer of a PUT can have meant that.
             let header = header
                 .filter(|name| *name != CONTENT_LENGTH || (is_query_signed && head.method == Method::PUT));
@@ -65,13 +74,6 @@ impl Request {
                     head.headers.remove(&name);
                 }
                 head.headers.entry(name).or_insert(value);
-            }
-        }
-        // A write keeps an empty If-Match and fails, because it would replace what the caller wanted to check.
-        let of_read = head.method.is_safe().then_some("if-match");
-        for name in ABSENT_IF_EMPTY.into_iter().chain(of_read) {
-            if head.headers.get_all(name).iter().all(HeaderValue::is_empty) {
-                head.headers.remove(name);
             }
         }
         Self { gateway, caller, head, address, query, memory: OnceLock::new() }
