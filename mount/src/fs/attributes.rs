@@ -60,13 +60,13 @@ impl FileSystem {
     }
 
     /// For a `chmod` that would send nothing now, and so meet no condition: the mode is the known one, or waits in a draft.
-    /// `tar` and `cp -p` make such calls while they hold a file that they have made, and those need no request.
+    /// `tar` and `cp -p` make such calls while they hold a file that they have made and not synced, and those need no request.
     async fn confirm_mode(&self, number: u64, mode: u32) -> Result<()> {
         let (has_draft, is_made) = {
             let state = self.state(number).await?;
             let is_made =
                 state.writers.contains_key(&state.creator) || (state.is_temporary && state.is_new());
-            (state.draft.is_some(), is_made)
+            (state.draft.is_some(), is_made && !state.was_synced)
         };
         let attr = self.attr(number)?;
         if number == ROOT || !(has_draft || attr.mode == mode & attr.kind.mode_bits()) {

@@ -57,6 +57,8 @@ pub(crate) struct FileState {
     pub(super) seed: Option<Seed>,
     /// The handle that has made it.
     pub(super) creator: u64,
+    /// A program has synced it, and may have told others of it since.
+    pub(super) was_synced: bool,
     /// Its name and mode are those of a temporary file of rsync.
     pub(super) is_temporary: bool,
     /// The attributes that the cluster has, while newer ones wait for a rename.
@@ -202,6 +204,7 @@ impl FileSystem {
     pub async fn fsync(&self, number: u64, handle: u64) -> Result<()> {
         let _claim = self.claim(number).await;
         let mut state = self.state(number).await?;
+        state.was_synced = true;
         self.commit(number, &mut state, Patience::Caller).await?;
         self.send_attributes(number, &mut state).await?;
         self.check_not_fenced(handle).and(state.check_not_lost(handle))

@@ -253,6 +253,19 @@ async fn a_draft_hides_no_chmod() {
     assert_eq!(model.object("f").labels.metadata["mode"], "100640");
 }
 
+/// The creator took the mode that it knew for the file's, and sent nothing.
+#[tokio::test]
+async fn a_creators_chmod_undoes_that_of_another_client() {
+    let (model, one, other) = site(false, b"old").await;
+    let file = one.create("g", true).await.unwrap();
+    one.fs.setattr(file.0, 0, chmod(0o600)).await.unwrap();
+    one.fs.fsync(file.0, file.1).await.unwrap();
+    other.fs.setattr(other.find("g").await.unwrap(), 0, chmod(0o644)).await.unwrap();
+    one.fs.setattr(file.0, 0, chmod(0o600)).await.unwrap();
+    one.close(file).await.unwrap();
+    assert_eq!(model.object("g").labels.metadata["mode"], "100600");
+}
+
 #[tokio::test]
 async fn calls_by_name_do_not_wait_for_the_feed() {
     let (model, one, other) = site(false, b"old").await;
