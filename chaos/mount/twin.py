@@ -22,6 +22,7 @@ These are all the leniencies:
 - A held directory may give ESTALE once another client has renamed or removed it. If it or a folder around it has no
   marker, any change of names by another client is enough. Such a folder goes when dfsctl takes its last file.
 - A file without a name may give ESTALE if the bucket has no trash, or that was emptied. Its locks may fail or not.
+- A lock may be refused while a file that a put has replaced under that name is still locked.
 - Attributes and listings may lag by CHAOS_LAG_SECONDS (default: 2), and a lock may outlast its close by as much. A
   directory is held only after a lookup in it, because the kernel may have an old one under that name.
 - A new file is synced before another client uses its name or removes its folder, and in a folder without a marker at

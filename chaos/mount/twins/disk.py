@@ -25,6 +25,8 @@ class Inode:
         # A mount may have two inodes for it, since a handle was behind.
         self.was_shared = False
         self.was_contested = False
+        # The files that puts have replaced under its name.
+        self.uploaded_over = []
         self.settle()
 
     def settle(self):

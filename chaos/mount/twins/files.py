@@ -188,6 +188,8 @@ class FileSteps(Checks):
         while (got, wanted) == ("EAGAIN", "ok") and inode.has_name and time.monotonic() < end:
             got = self.on_mount(fcntl.flock, handle.remote, LOCKS[kind])[0]
         is_excused = (got == "ESTALE" and self.may_be_stale) or (got in ("ok", "EAGAIN") and not inode.has_name)
+        old_locks = [other for old in inode.uploaded_over for other in self.handles_of(old) if other.lock]
+        is_excused |= got == "EAGAIN" and bool(old_locks)
         if got != wanted and not is_excused:
             self.note(f"flock gives {got}, not {wanted}", f"flock {kind}")
         is_granted, was_writing = kind != "un" and got == wanted == "ok", handle.lock == "ex"

@@ -101,6 +101,7 @@ class Twin(FileSteps):
         if not local.parent.parent.exists():
             return
         self.reveal(self.place(path, "a"))
+        old = self.disk.at(path) if os.path.lexists(local) else None
         with self.names_change():
             if not local.parent.exists():
                 local.parent.mkdir()
@@ -112,6 +113,7 @@ class Twin(FileSteps):
         inode = self.disk.at(path)
         inode.note_content()
         inode.committed = 1
+        inode.uploaded_over = [old, *old.uploaded_over] if old else []
 
     def dfsctl_rename(self, source, target):
         moved = self.disk.at(source)
