@@ -134,7 +134,19 @@ def replace(incident: Incident) -> None:
     incident.goes_back = disks(world) - len(bays) < 2
     for bay in bays:
         lose(incident, bay, Disk())
+    if len(bays) == disks(world):
+        return found_another_server(incident)
     time.sleep(3 * world.server.runs())
+
+
+def found_another_server(incident: Incident) -> None:
+    """No disk of the first machine is left, so `serve` can only say what it does."""
+    world = incident.world
+    incident.operator.start()
+    if "new, empty server" not in world.server.said():
+        raise BrokenPromise("serve has founded an empty server in place of the first machine, without a word")
+    world.is_machine_lost = True
+    world.client = Client(world.peers[0].host, Path("first-ca.pem").absolute())
 
 
 @slip(lambda world: (0, 5, 3, 1, 0)[disks(world)] * (not world.peers))

@@ -1,4 +1,4 @@
-//! Before a new server is founded: this user's last one may only have been left out of the folders.
+//! Before a new server is founded: this user's last one may only have been left out of the folders, or its disk is not there.
 
 use std::path::PathBuf;
 
@@ -15,6 +15,14 @@ pub(super) fn check(paths: &[PathBuf], output: Output) -> Result<(), CliError> {
     let (Some(note), Some(config)) = (ServeNote::path(), ServeNote::config()) else { return Ok(()) };
     let Some(disk) = config.ancestors().nth(2) else { return Ok(()) };
     if paths.iter().any(|path| real_path(path) == real_path(disk)) {
+        if !config.exists() {
+            output.warning(format!(
+                "your last server was in {}, where no data is now, so that folder becomes a new, empty server. If you expected \
+                 its files, stop this one and mount its disk. If the disk is dead, other machines of its cluster go on without \
+                 it, and a single machine needs --restore on an empty folder",
+                disk.display()
+            ));
+        }
         return Ok(());
     }
     let (shown, is_unit) = (disk.display(), super::variable(DISKS).is_some());
