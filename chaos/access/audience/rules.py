@@ -50,6 +50,9 @@ class Judge:
         for key, token in outcome.written.items():
             if "draft" in words or verb in ("edit", "save") and before.live.get(key) in self.drafts:
                 self.drafts.add(token)
+        if verb == "add":
+            # It puts each file anew, without tags, in order to publish it.
+            self.drafts -= {before.live.get(words[0] + name) for name in words[1]}
         self.marked = self.count if verb == "mark" else self.marked
         self.survey = after = self.look(before, outcome.cid)
         self.publications.note(verb, words, outcome, after)
@@ -116,6 +119,8 @@ class Judge:
             entitled, given = self.entitled(reader), set(outcome.written.values())
             if verb in MOVES:
                 given |= before.kept(words[0])
+            if verb == "add":
+                given |= {self.survey.live.get(words[0] + name) for name in words[1]}
             if verb == "share" and words[1] == maker or verb == "link" and reader not in before.reads:
                 given |= self.survey.kept(words[0])
             is_named = verb in FAMILIES and self.is_named(reader, role, outcome.said)
