@@ -23,7 +23,8 @@ These are all the leniencies:
   all that is stored under its folder. Where the trash lasts a second or less, only current content is protected.
 - A CID may outlast its end by 1.2 s. It is not owed once its file has been deleted or replaced by a move, and may come
   back with the file. Of several files with one token, any counts as its file. A folder's listing is never owed, and
-  must end only if it is unpublished or its files are purged.
+  must end only if it is unpublished or its files are purged. A restore overwrites a live file like a put, so the CID
+  of the content that it replaces may go on until that file is deleted.
 - Unpublishing a path must end only what was published under just that path and has not moved. It may end what overlaps
   the path or has moved. Unpublishing a folder may end the publications of its single files, and unpublishing a file
   may end its CID in a folder, of which nothing is owed then.

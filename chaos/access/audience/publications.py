@@ -60,12 +60,13 @@ class Publications:
             is_part = one.tokens <= tokens and not one.place.endswith("/") or bool(one.tokens & of_files)
             one.is_in_doubt |= is_part or "/" in name and (one.has_moved or overlap(name, one.place))
 
-    def check(self, verb, before, after, of_live_files):
+    def check(self, verb, before, after, of_live_files, restored_over):
         self.stopped |= set().union(*(one.tokens for one in self.all)) - of_live_files
-        if {subject for _, subject in self.exposures(verb, before, after, of_live_files)} - self.reported:
+        in_live_files = of_live_files | restored_over
+        if {subject for _, subject in self.exposures(verb, before, after, in_live_files)} - self.reported:
             time.sleep(CACHE_SECONDS)
             after.try_cids(after.served, after.listings)
-        for kind, subject in self.exposures(verb, before, after, of_live_files):
+        for kind, subject in self.exposures(verb, before, after, in_live_files):
             self.reported.add(subject)
             self.fault(kind, subject)
         for one in self.all:

@@ -20,6 +20,8 @@ class LiveFile:
     tokens: frozenset
     # The step at which it got its content, in another way than by a rename.
     since: int
+    # What it had before a restore overwrote it. The restore may have brought another file's content.
+    restored_over: frozenset = frozenset()
 
 
 class Judge:
@@ -64,7 +66,7 @@ class Judge:
             deleted = before.live.keys() - after.live.keys()
             self.publications.stopped.update(*(self.files[key].tokens for key in deleted))
         self.follow_files(verb, outcome, before)
-        self.publications.check(verb, before, after, self.of_live_files())
+        self.publications.check(verb, before, after, self.of_live_files(), self.restored_over())
 
     def look(self, before, cid=""):
         has_cids = cid or self.publications.all or self.bucket.is_publishing
@@ -78,10 +80,13 @@ class Judge:
         for reader, reads in after.reads.items():
             for token in reads.keys() - before.reads[reader].keys():
                 self.fault("access has changed without a change of the key or of a share", token, f"by {reader}")
-        self.publications.check("end", before, after, self.of_live_files())
+        self.publications.check("end", before, after, self.of_live_files(), self.restored_over())
 
     def of_live_files(self):
         return set().union(*(file.tokens for file in self.files.values()))
+
+    def restored_over(self):
+        return set().union(*(file.restored_over for file in self.files.values()))
 
     def may_read(self, reader, key):
         """Its current content."""
@@ -188,5 +193,9 @@ class Judge:
                 files[key] = self.files[key] if is_same else replace(self.files[key], since=self.count)
             else:
                 earlier = self.files[key].tokens if key in outcome.written and key in self.files else frozenset()
-                files[key] = LiveFile(earlier | {token}, self.count)
+                old = self.files.get(key, LiveFile(frozenset(), 0))
+                is_restored = verb in ("restore", "rewind")
+                restored_over = old.restored_over | old.tokens if is_restored else old.restored_over
+                is_same_file = is_restored or key in outcome.written
+                files[key] = LiveFile(earlier | {token}, self.count, restored_over if is_same_file else frozenset())
         self.files = files
