@@ -10,7 +10,7 @@ use dfs_client::ErrorCode;
 use dfs_client::attributes::needs_new_version;
 
 use super::calls::Failure;
-use super::commit::{Patience, version_of};
+use super::commit::{AS_CURRENT, Patience, version_of};
 use super::superseded::may_be_superseded;
 use super::{FileState, FileSystem, Stat, check_not_interrupted, lock, new_seed};
 use crate::attr::{Attr, Kind, now_ns};
@@ -85,7 +85,24 @@ impl FileSystem {
         if is_behind && !has_draft { Err(Errno(libc::ESTALE)) } else { Ok(()) }
     }
 
+    /// Attributes begin a draft while the creator has the file open and empty. That draft would hide what another client has
+    /// written by then.
+    async fn confirm_empty(&self, number: u64) -> Result<()> {
+        let is_in_doubt = {
+            let state = self.state(number).await?;
+            let is_just_made = state.made_at.is_some_and(|at| at.elapsed() <= AS_CURRENT);
+            state.draft.is_none() && state.writers.contains_key(&state.creator) && !is_just_made
+        };
+        if is_in_doubt && self.attr(number)?.size == 0 {
+            self.catch_up().await;
+        }
+        Ok(())
+    }
+
     async fn try_setattr(&self, number: u64, handle: u64, change: AttrChange) -> Result<Stat> {
+        if change.size.is_none() {
+            self.confirm_empty(number).await?;
+        }
         if let Some(mode) = change.mode {
             self.confirm_mode(number, mode).await?;
         }

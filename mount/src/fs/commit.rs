@@ -23,8 +23,8 @@ use crate::telemetry::COMMITS;
 const BACKGROUND_STEP: Duration = Duration::from_secs(3600);
 /// How long the SDK tries before it reports an outage.
 const SDK_PATIENCE: Duration = Duration::from_secs(30);
-/// A draft that is younger was written at the same time as any rename that its creation has not seen.
-const AS_CURRENT: Duration = Duration::from_millis(3);
+/// What follows the creation of a file so soon is concurrent with any change that the creation has not seen.
+pub(super) const AS_CURRENT: Duration = Duration::from_millis(3);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Patience {

@@ -275,6 +275,7 @@ impl FileSystem {
         let from = inode.path.clone();
         if tree.inodes.is_attached(number) {
             self.invalidate(tree, &from);
+            self.invalidate(tree, to);
             tree.inodes.rename(number, to, position);
         } else {
             tree.inodes.displace(number, to, position);

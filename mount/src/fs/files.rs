@@ -143,6 +143,9 @@ impl FileSystem {
             return Err(Errno(libc::ESTALE));
         }
         self.recognize_commit(number, &mut state).await;
+        if access != Access::Truncate {
+            self.end_blank_draft(number, &mut state).await?;
+        }
         let (is_removed, opens) =
             self.tree().inodes.get(number).map(|inode| (inode.is_removed, inode.opens))?;
         // The name may have gone while this call waited. What it wrote would then be dropped, or land in another file.
@@ -169,9 +172,11 @@ impl FileSystem {
         }
         let handle = self.new_handle(writes);
         if access == Access::Truncate {
+            let is_unborn = self.tree().inodes.get(number)?.is_unborn();
             self.resize(number, &mut state, handle, 0).await?;
-            // A commit that failed has left it set.
-            state.is_due = false;
+            // An empty file must not replace a whole one, also if a failed commit has left this set. A new file replaces none,
+            // and has to exist after the `close` of a handle that has written it.
+            state.is_due &= is_unborn && state.writers.values().any(|writer| writer.has_changed);
         }
         self.tree().inodes.get(number)?.opens += 1;
         if writes {

@@ -122,12 +122,14 @@ pub(crate) struct FileSystem {
     lease_changes: tokio::sync::Mutex<()>,
     /// When the last read of the feed that a call has waited for began.
     caught_up: tokio::sync::Mutex<Option<Instant>>,
-    /// Until when the optional reads of the feed have used up their share of the time.
-    reads_paid_until: Mutex<Instant>,
+    /// For the optional reads of the feed.
+    read_budget: Mutex<revalidation::ReadBudget>,
     /// By handle.
     listings: Mutex<HashMap<u64, Arc<lookup::Snapshot>>>,
     /// By thread and path.
     stale_opens: Mutex<HashMap<(u32, String), versions::StaleOpen>>,
+    /// By thread.
+    repeated_walks: Mutex<HashMap<u32, revalidation::RepeatedWalk>>,
     /// The folders whose share links may have to end, and how often each was checked.
     pending_links: Mutex<BTreeMap<String, u32>>,
     /// When a write was last found to be allowed, by directory.
@@ -176,9 +178,10 @@ impl FileSystem {
             locks_changed: Notify::new(),
             lease_changes: tokio::sync::Mutex::default(),
             caught_up: tokio::sync::Mutex::default(),
-            reads_paid_until: Mutex::new(Instant::now()),
+            read_budget: Mutex::new(revalidation::ReadBudget::new(Instant::now())),
             listings: Mutex::default(),
             stale_opens: Mutex::default(),
+            repeated_walks: Mutex::default(),
             pending_links: Mutex::default(),
             writable: Mutex::default(),
             usage: Mutex::default(),

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
+use super::commit::Patience;
 use super::{FileState, FileSystem, TTL, lock, within};
 use crate::attr::{Attr, Kind, MAX_TARGET_BYTES};
 use crate::cache::Node;
@@ -21,7 +22,7 @@ use crate::store::{Content, Object, StoreResult, is_derived};
 /// A lookup comes between the two opens, and can be slow.
 const REOPEN_WITHIN: Duration = Duration::from_secs(10);
 /// The kernel has dropped an entry by then.
-const OLD_NAME_LASTS: Duration = TTL.saturating_mul(2);
+pub(super) const OLD_NAME_LASTS: Duration = TTL.saturating_mul(2);
 /// In an outage, `fstat` gives what is known.
 const REFRESH_LIMIT: Duration = Duration::from_secs(2);
 
@@ -32,6 +33,8 @@ pub(super) struct StaleOpen {
     number: u64,
     /// None: the inode had lost the name.
     found: Option<PinnedVersion>,
+    /// It was a `readlink`. The repetition may end without an open, so the next open of the name must not count as repeated.
+    is_link: bool,
     at: Instant,
 }
 
@@ -83,9 +86,11 @@ impl FileSystem {
             self.tree().inodes.get(number).map(|inode| (inode.path.clone(), inode.moved_at))?;
         let first_try = lock(&self.stale_opens)
             .remove(&(thread, path.clone()))
-            .filter(|open| open.at.elapsed() < REOPEN_WITHIN);
+            .filter(|open| !open.is_link && open.at.elapsed() < REOPEN_WITHIN);
+        let may_be_old_name = moved_at
+            .is_some_and(|at| at.elapsed() < OLD_NAME_LASTS && !self.has_found_since(thread, number, at));
         self.end_repetition(thread);
-        if first_try.is_none() && moved_at.is_some_and(|at| at.elapsed() < OLD_NAME_LASTS) {
+        if first_try.is_none() && may_be_old_name {
             return Err(self.repeat_open(thread, path, number, None));
         }
         Ok(first_try)
@@ -94,6 +99,17 @@ impl FileSystem {
     /// The next open of this thread repeats none. All callers of another PID namespace are the thread 0.
     pub fn end_repetition(&self, thread: u32) {
         lock(&self.stale_opens).retain(|(other, _), _| thread == 0 || *other != thread);
+        lock(&self.repeated_walks).retain(|other, _| thread == 0 || *other != thread);
+    }
+
+    /// A repeated walk has met a link or a directory, so it may end without an open. A link can also have the name that a file has
+    /// lost, which is not known here.
+    pub(super) fn note_other_kind(&self, thread: u32, path: &str, kind: Kind) {
+        lock(&self.stale_opens).retain(|(other, key), open| {
+            let may_be_its_name =
+                key == path || (kind == Kind::Symlink && open.found.is_none() && thread != 0);
+            *other != thread || open.is_link || !may_be_its_name
+        });
     }
 
     pub(super) async fn pin_current(
@@ -209,9 +225,10 @@ impl FileSystem {
         number: u64,
         found: Option<PinnedVersion>,
     ) -> Errno {
+        let is_link = self.attr(number).is_ok_and(|attr| attr.kind == Kind::Symlink);
         let mut stale_opens = lock(&self.stale_opens);
         stale_opens.retain(|_, open| open.at.elapsed() < REOPEN_WITHIN);
-        stale_opens.insert((thread, path), StaleOpen { number, found, at: Instant::now() });
+        stale_opens.insert((thread, path), StaleOpen { number, found, is_link, at: Instant::now() });
         Errno(libc::ESTALE)
     }
 
@@ -227,6 +244,21 @@ impl FileSystem {
             self.is_same_file(number, current) && Attr::of_file(current, &self.options).has_access_of(&attr)
         });
         current.map_or(Ok(()), |current| Ok(self.rebase(number, state, Arc::new(current))?))
+    }
+
+    /// A draft that has only the attributes of an empty file must not hide what another client has written. Its commit ends it.
+    pub(super) async fn end_blank_draft(&self, number: u64, state: &mut FileState) -> Result<()> {
+        let is_blank = !state.is_unfinished()
+            && state.base().is_some_and(|base| base.size == 0)
+            && state
+                .draft
+                .as_ref()
+                .is_some_and(|draft| draft.journal.size == 0 && !draft.journal.is_closed());
+        let is_overtaken = is_blank && {
+            let inodes = &mut self.tree().inodes;
+            inodes.is_attached(number) && inodes.get(number)?.may_be_replaced()
+        };
+        if is_overtaken { self.commit(number, state, Patience::Caller).await } else { Ok(()) }
     }
 
     /// For a call by name on a file with a draft, which has no version to compare. If another client has renamed, deleted or

@@ -101,6 +101,9 @@ impl Adapter {
             });
             if_effective.ok_or(error::Errno(libc::EINTR))
         };
+        if matches!(outcome, Err(error::Errno(libc::ESTALE))) {
+            self.fs.expect_repetition(context.pid());
+        }
         telemetry::operation(name, outcome.as_ref().err().map(|errno| errno.0), start.elapsed());
         outcome.map_err(|errno| Errno::from_i32(errno.0))
     }

@@ -56,10 +56,7 @@ impl AsyncFilesystem for Adapter {
 
     async fn lookup(&self, context: &RequestContext, parent: INodeNo, name: &OsStr) -> Result<EntryResponse> {
         let (name, thread) = (text(name)?, context.pid());
-        let call = move |fs: Arc<FileSystem>| async move {
-            fs.revalidate(parent.0, &name).await;
-            fs.lookup(parent.0, &name).await.inspect_err(|_| fs.end_repetition(thread))
-        };
+        let call = move |fs: Arc<FileSystem>| async move { fs.walk(parent.0, &name, thread).await };
         Ok(entry(&self.run_holding(context, "lookup", call, Holdings::of).await?))
     }
 

@@ -180,3 +180,20 @@ async fn a_log_that_stays_open_is_committed_in_time_and_a_rewrite_is_not() {
         assert_eq!((model.keys().len(), model.content("log")), (1, b"12".to_vec()));
     }
 }
+
+/// The `close` of the writer returned while other clients still lacked the name.
+#[tokio::test]
+async fn a_new_file_exists_after_its_close_although_another_handle_has_truncated_it() {
+    let model = Model::new();
+    let mount = Mounted::new(&model).await;
+    mount.put("old", b"whole").await.unwrap();
+    let writers =
+        [mount.create("new", false).await.unwrap(), mount.open("old", Access::Write).await.unwrap()];
+    for (name, writer) in ["new", "old"].into_iter().zip(writers) {
+        mount.write(writer, 0, b"text").await;
+        mount.open(name, Access::Truncate).await.unwrap();
+        mount.close(writer).await.unwrap();
+    }
+    assert_eq!(model.keys(), ["new", "old"]);
+    assert_eq!(model.content("old"), b"whole");
+}

@@ -2,6 +2,7 @@
 //! and the feed must tell that too.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::failures::conflict_copy;
 use super::locks::TAKEN;
@@ -166,8 +167,8 @@ async fn a_race_undoes_no_chmod() {
     assert_eq!(model.object(&model.keys()[1]).labels.metadata["mode"], "100600");
 
     let creator = one.create("g", true).await.unwrap();
-    model.edit("g", b"secret");
     one.fs.setattr(creator.0, 0, chmod(0o600)).await.unwrap();
+    model.edit("g", b"secret");
     one.close(creator).await.unwrap();
     assert_eq!(
         (model.content("g"), &*model.object("g").labels.metadata["mode"]),
@@ -266,6 +267,29 @@ async fn a_creators_chmod_undoes_that_of_another_client() {
     assert_eq!(model.object("g").labels.metadata["mode"], "100600");
 }
 
+/// The `chmod` began a draft, whose empty content hid that of the other client.
+#[tokio::test]
+async fn a_creators_chmod_hides_no_content() {
+    for is_written_first in [true, false] {
+        let (model, one, _) = site(false, b"").await;
+        let file = one.create("g", true).await.unwrap();
+        if is_written_first {
+            model.edit("g", b"theirs");
+            std::thread::sleep(Duration::from_millis(5));
+            assert_eq!(one.fs.setattr(file.0, 0, chmod(0o666)).await.err(), Some(ESTALE));
+        }
+        let mode = if is_written_first { 0o666 } else { 0o600 };
+        one.fs.setattr(one.find("g").await.unwrap(), 0, chmod(mode)).await.unwrap();
+        if !is_written_first {
+            model.edit("g", b"theirs");
+        }
+        assert_eq!(one.read(one.open("g", Access::Read).await.unwrap()).await, b"theirs");
+        one.close(file).await.unwrap();
+        assert_eq!(model.object("g").labels.metadata["mode"], format!("100{mode:o}"));
+        assert_eq!(model.keys(), ["f", "g"]);
+    }
+}
+
 #[tokio::test]
 async fn calls_by_name_do_not_wait_for_the_feed() {
     let (model, one, other) = site(false, b"old").await;
@@ -278,8 +302,7 @@ async fn calls_by_name_do_not_wait_for_the_feed() {
 
     one.find("f").await.unwrap();
     model.delete("f");
-    one.fs.revalidate(ROOT, "f").await;
-    assert_eq!(one.find("f").await, Err(Errno(libc::ENOENT)));
+    assert_eq!(one.fs.walk(ROOT, "f", 1).await.err(), Some(Errno(libc::ENOENT)));
 
     one.put("f", b"again").await.unwrap();
     model.delete("f");

@@ -47,8 +47,7 @@ async fn no_write_is_lost_while_the_pages_move() {
             assert!(futures::poll!(&mut rename).is_pending());
             tokio::task::yield_now().await;
         }
-        one.fs.revalidate(folder, "a").await;
-        assert!(one.fs.lookup(folder, "a").await.is_err());
+        assert!(one.fs.walk(folder, "a", 1).await.is_err());
         // One has moved, and one has not.
         for (mount, file) in [files[2], files[4]] {
             mount.fs.fsync(file.0, file.1).await.unwrap();

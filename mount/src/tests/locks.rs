@@ -6,7 +6,7 @@ use dfs_client::ErrorCode;
 use futures::FutureExt as _;
 
 use super::model::Request;
-use super::{Model, Mounted, Open};
+use super::{Model, Mounted, NEW, Open};
 use crate::error::{Errno, Result};
 use crate::fs::Access;
 use crate::inodes::ROOT;
@@ -281,4 +281,23 @@ async fn the_lock_of_one_program_does_not_hide_the_conflict_of_another() {
     one.close(reader).await.unwrap();
     one.write(writer, 0, b"ours").await;
     assert_eq!((one.close(writer).await, model.content("f")), (Err(Errno(libc::ESTALE)), b"theirs".to_vec()));
+}
+
+/// Its lock stayed on a name without a key. So it outlasted a deletion, and after a folder's rename it excluded no one.
+#[tokio::test]
+async fn a_new_file_that_is_written_before_its_lock_keeps_that_lock() {
+    for is_deleted in [true, false] {
+        let (model, one, other) = two_mounts().await;
+        let folder = one.fs.mkdir(ROOT, "old", NEW).await.unwrap().number;
+        let file = one.create("old/pid", false).await.unwrap();
+        one.write(file, 0, b"1").await;
+        one.flock(file, Exclusive).await.unwrap();
+        if is_deleted {
+            one.fs.unlink(folder, "pid").await.unwrap();
+            assert_eq!(model.state().locks.keys(), []);
+        } else {
+            one.fs.rename((ROOT, "old"), (ROOT, "new"), true).await.unwrap();
+            assert!(!other.is_free("new/pid").await);
+        }
+    }
 }

@@ -18,6 +18,7 @@ mod moves;
 mod names;
 mod random;
 mod random_renames;
+mod repeats;
 mod superseded;
 mod versions;
 

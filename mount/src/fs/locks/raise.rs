@@ -156,16 +156,16 @@ impl FileSystem {
         }
     }
 
-    /// What was written under an earlier lease must not show under this lock, unless the cluster still takes it. And a file
-    /// that was only created needs its key, or its lock would not follow a rename of its folder.
+    /// What was written under an earlier lease must not show under this lock, unless the cluster still takes it. And a new file
+    /// needs its key, or its lock would neither follow a rename of its folder nor end with its deletion.
     async fn commit_before_lock(&self, number: u64) -> Result<()> {
         let drafts = self.tree().guarded_drafts(number);
         for guarded in drafts {
             let _claim = self.claim(guarded).await;
             let Ok(mut state) = self.state(guarded).await else { continue };
             let Some(Draft { journal, .. }) = &state.draft else { continue };
-            let is_created = guarded == number && journal.if_version == 0 && journal.size == 0;
-            if is_created || (journal.lease.is_some() && journal.lease != self.tree().locks.lease) {
+            let is_new = guarded == number && journal.if_version == 0;
+            if is_new || (journal.lease.is_some() && journal.lease != self.tree().locks.lease) {
                 self.commit(guarded, &mut state, Patience::Caller).await?;
             }
         }
