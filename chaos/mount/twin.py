@@ -17,14 +17,16 @@ These are all the leniencies:
   on it may give ESTALE, and any of its own tokens. After the last commit rule 3 is checked, and the disk takes the
   content that has won. Conflict copies are then deleted, and the loser's handles are closed. Contested appends that a
   later edit may have overwritten are not owed.
-- A chmod waits in the draft of its mount, and begins one while the file's creator has it open and empty. If two mounts
-  change the file meanwhile, each mode that it has had is right.
+- A chmod waits in the draft of its mount, and begins one while the file's creator has it open and empty, which it is
+  until another mount's first write is committed. If two mounts change the file meanwhile, each mode that it has had is
+  right.
 - A held directory may give ESTALE once another client has renamed or removed it. If it or a folder around it has no
   marker, any change of names by another client is enough. Such a folder goes when dfsctl takes its last file.
 - A file without a name may give ESTALE if the bucket has no trash, or that was emptied. Its locks may fail or not.
 - A lock may be refused while a file that a put has replaced under that name is still locked.
 - Attributes and listings may lag by CHAOS_LAG_SECONDS (default: 2), and a lock may outlast its close by as much. A
-  directory is held only after a lookup in it, because the kernel may have an old one under that name.
+  directory is held only after a lookup in it, because the kernel may have an old one under that name. A chmod waits as
+  long while its path still leads to an open file that another client has renamed.
 - A new file is synced before another client uses its name or removes its folder, and in a folder without a marker at
   once. Until then the listings of others may lack it. A handle whose last change is a truncation syncs before it
   closes.

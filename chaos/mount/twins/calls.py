@@ -68,6 +68,10 @@ def number(file):
     return os.fstat(file).st_ino
 
 
+def number_at(place):
+    return os.stat(place[1], dir_fd=place[0]).st_ino
+
+
 def mode(file):
     return stat.S_IMODE(os.fstat(file).st_mode)
 

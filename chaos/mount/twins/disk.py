@@ -84,6 +84,8 @@ class Handle:
     since: int = 0
     # Another client has changed, replaced or deleted its file.
     is_behind: bool = False
+    # Another client has renamed its file, or a folder around it.
+    was_renamed: bool = False
     # "write" or "resize": its last change, while that may be uncommitted.
     draft: str = ""
     lock: str = ""

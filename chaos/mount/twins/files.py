@@ -213,13 +213,24 @@ class FileSteps(Checks):
     def do_chmod(self, path, mode):
         if place := self.place(path):
             self.reveal(place)
+            self.outwait_old_name(place)
             if self.both(calls.chmod, (place.remote, int(mode, 8)), (place.local, int(mode, 8))):
                 self.chmodded(self.disk.inode(place.local), False)
 
+    def outwait_old_name(self, place):
+        """The kernel does not tell the mount whether a chmod has come by a name or by a descriptor."""
+        inode, end = self.disk.inode(place.local), time.monotonic() + LAG_SECONDS
+        others = [other for other in self.handles.values() if other.client == self.client and other.inode is not inode]
+        numbers = {other.number for other in others if other.was_renamed}
+        while numbers and self.on_mount(calls.number_at, place.remote)[1] in numbers and time.monotonic() < end:
+            time.sleep(0.05)
+
     def chmodded(self, inode, is_behind):
         """It is a change of the file, which waits in its mount's draft, or for the first write of its creator."""
+        is_written_elsewhere = any(other.client != self.client for other in self.drafts_of(inode))
+        is_empty = not inode.past[-1] or (is_written_elsewhere and not inode.past[inode.committed])
         for handle in self.handles_of(inode):
-            if handle.has_created and handle.client == self.client and not (handle.draft or inode.past[-1]):
+            if handle.has_created and handle.client == self.client and is_empty and not handle.draft:
                 self.changed(handle, "resize")
         inode.modes.add(inode.mode)
         inode.changers.add(self.client)

@@ -63,6 +63,8 @@ class Twin(FileSteps):
                 handle.stale_because = f"another client has {'renamed' if handle.inode.has_name else 'removed'}"
             elif path and not handle.inode.has_name:
                 handle.fall_behind()
+            elif handle.inode.path != path:
+                handle.was_renamed = True
 
     def change_names(self, action, paths, *arguments):
         places = [self.place(path) for path in paths]
