@@ -4,6 +4,7 @@ import os
 import re
 import shlex
 import shutil
+import signal
 import time
 from contextlib import contextmanager
 from pathlib import Path
@@ -11,7 +12,7 @@ from pathlib import Path
 from helpers import DFSCTL, dfsctl, dfsctl_json, run, until
 from lifetime.peers import Peer, make_network
 from lifetime.server import HOST
-from served import BUCKET, S3_ERRORS, Ledger, Server, run_cases, serve, voters
+from served import BUCKET, S3_ERRORS, Ledger, Server, run_cases, serve, servers, voters
 
 os.environ |= {"DFS_NODE_HEARTBEAT_MS": "300", "DFS_BACKGROUND_MS": "200", "DFS_TICK_MS": "200"}
 os.environ |= {"DFS_NODE_SUSPECT_MS": "3000", "DFS_NODE_DOWN_MS": "5000", "DFS_REPAIR_DELAY_MS": "500"}
@@ -215,7 +216,7 @@ def and_the_other_members_are_away():
         server.stop()
 
 
-def first_disk_from_before_a_restore_and_the_growth():
+def restored_grown_and_put_back():
     ledger = older_and_newer("a", "b", copied="a")
     fresh("c", "a/metadata/member")
     dfsctl("serve a b --restore b/metadata/backup")
@@ -224,8 +225,12 @@ def first_disk_from_before_a_restore_and_the_growth():
     until("three members", lambda: len(voters()) == 3)
     healthy()
     server.stop()
-
     copy("a.old", "a")
+    return ledger
+
+
+def first_disk_from_before_a_restore_and_the_growth():
+    ledger = restored_grown_and_put_back()
     server = serve("a", "b", "c")
     until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
     rename = until("the way out", lambda: re.search(r"`(mv [^`]*)`", server.log.read_text()))[1]
@@ -234,6 +239,22 @@ def first_disk_from_before_a_restore_and_the_growth():
     server = serve("a", "b", "c")
     until("three members", are_three)
     until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    server.stop()
+
+
+def and_its_member_is_removed_just_before_a_stop():
+    ledger = restored_grown_and_put_back()
+    server = serve("a", "b", "c")
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    # So that `serve` does not hear of the removal, and starts that member again.
+    server.process.send_signal(signal.SIGSTOP)
+    dfsctl("cluster members remove main-meta")
+    server.process.kill()
+    until("the end of its servers", lambda: not servers())
+    server = serve("a", "b", "c")
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    until("the end of that member", lambda: "main-meta" not in servers())
+    healthy()
     server.stop()
 
 
@@ -311,5 +332,6 @@ run_cases(
     first_member_back_to_when_it_was_alone,
     and_the_other_members_are_away,
     first_disk_from_before_a_restore_and_the_growth,
+    and_its_member_is_removed_just_before_a_stop,
     put_back_or_restored_beside_healthy_machines,
 )

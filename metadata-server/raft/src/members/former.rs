@@ -7,11 +7,15 @@
 //! Or such a server went on in a group of its own, for example because it was recovered alone while it was cut off. Its
 //! state then says that our members are left behind. That must not end them, so the answers only go to the log.
 //!
+//! Or its data is from before our members joined, and it leads alone. Its removal must not set it free, so the leader claims it
+//! as it would claim a member (`rivals.rs`). A server that knows the caller as a former member takes no claim.
+//!
 //! Owner: [`call`], one task per member. Every member calls, because there may be no leader when such servers start. Only
 //! the leader writes the log.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use dfs_types::limits::DISK_LOOK_MS;
@@ -44,14 +48,18 @@ pub async fn call(raft: Raft, greeter: Greeter, state: Arc<StateStore>) {
         let called = called.iter().map(|(name, address)| greeter.call(name, address));
         // Most of them are gone for good and do not answer.
         let answers: Vec<_> = join_all(called).await.into_iter().flatten().collect();
-        if raft.metrics().borrow().state != ServerState::Leader {
-            continue;
-        }
-        for answer in answers {
-            // A new member may not know yet who the members are now.
-            let is_former = former.contains_key(&answer.name);
-            let is_second = is_former && answer.caller_is_no_member && !answer.leader.is_empty();
-            if is_second && reported.insert(answer.name.clone()) {
+        let is_leader = raft.metrics().borrow().state == ServerState::Leader;
+        // A new member may not know yet who the members are now.
+        for answer in answers.into_iter().filter(|answer| former.contains_key(&answer.name)) {
+            let is_second = answer.caller_is_no_member && !answer.leader.is_empty();
+            let is_related = answer.founding.map(|theirs| theirs.id) == state.founding().map(|own| own.id);
+            // A claim outlasts an election on either side.
+            if !answer.caller_is_no_member || !is_related {
+                greeter.rivals.set_claim(&answer.name, false);
+            } else if is_second && greeter.leads.load(Ordering::Relaxed) {
+                greeter.rivals.set_claim(&answer.name, true);
+            }
+            if is_leader && is_second && reported.insert(answer.name.clone()) {
                 tracing::error!(
                     member = answer.name,
                     "a former member is part of a second cluster: stop it, because users may write into that one"

@@ -1,5 +1,5 @@
-//! Two groups of one cluster that claim the same server: that server leads a history of its own, and the others still count it as their
-//! member. It went back to when it was alone, or a backup from before the others joined was restored on it.
+//! Two groups of one cluster that claim the same server: that server leads a history of its own, and is or was a member of the
+//! others. It went back to when it was alone, or a backup from before the others joined was restored on it.
 //!
 //! It knows none of them and asks none, so they tell it with their Hello. It serves no call while they do, and clients and chunk
 //! servers go on to the others. Nothing is stored: an operator who wants its history stops the others.
@@ -19,7 +19,7 @@ pub struct Rivals(Arc<Mutex<RivalClaims>>);
 
 #[derive(Default)]
 struct RivalClaims {
-    /// Members of this group whose servers run another history.
+    /// Present and former members of this group whose servers run another history.
     claimed: BTreeSet<String>,
     /// Members of another group that claim this server.
     callers: BTreeMap<String, Instant>,

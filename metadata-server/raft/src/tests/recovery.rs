@@ -178,6 +178,7 @@ async fn a_former_member_that_went_on_alone_ends_no_member() {
     };
     let ended = timeout(Duration::from_secs(3), ended).await;
     assert!(ended.is_err(), "a member gave up: {ended:?}");
+    group.at("m3").ensure_not_apart().expect("an operator has chosen that it goes on without them");
     let added = group.at(&leader).add_member("m3", &group.places["m3"].address, 1, soon()).await;
     assert_eq!(added.expect_err("it has other entries").code, ErrorCode::FailedPrecondition);
     assert_eq!(group.at(&leader).propose(tick(10), soon()).await.unwrap().count, 15);
@@ -232,6 +233,30 @@ async fn put_back_to_when_it_was_alone(has_user_written: bool) {
     assert_eq!(group.at("m1").has_given_up(), !has_user_written);
     group.kill("m1").await;
     group.at(&group.leader().await).ensure_no_rollback().unwrap();
+    assert_eq!(group.read_total().await, 3);
+    group.end().await;
+}
+
+/// The others had forgotten their claim at their next start, and clients were served from its older state.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn such_a_member_does_not_serve_after_its_removal_either() {
+    let mut group = Group::formed(&["m1"]).await;
+    group.propose(tick(1)).await;
+    let alone = group.copy_of_disk("m1").await;
+    for name in ["m2", "m3"] {
+        group.prepare(name);
+        group.start(name).await;
+        group.add(name).await;
+    }
+    group.propose(tick(2)).await;
+    group.agree().await;
+    group.kill("m1").await;
+    group.at(&group.leader().await).remove_member("m1", soon()).await.unwrap();
+    group.places.get_mut("m1").unwrap().dir = alone;
+    group.start("m1").await;
+    until(|| group.at("m1").ensure_not_apart().is_err_and(|error| error.reason() == "member_outlived")).await;
+    assert!(!group.at("m1").has_given_up());
+    group.kill("m1").await;
     assert_eq!(group.read_total().await, 3);
     group.end().await;
 }
