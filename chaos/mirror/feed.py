@@ -4,11 +4,13 @@ import json
 import os
 import re
 import ssl
+import subprocess
 import tempfile
 import time
 import urllib.request
 from pathlib import Path
 
+from helpers import until
 from sites import STATE, Cluster, Follower, fail_back, forget_checkpoints, mirror, mirrored, run_cases, site, standby
 
 FILES = int(os.environ.get("FILES", "1000"))
@@ -110,7 +112,7 @@ def when_a_full_pass_is_due():
     mirrored("due", TWENTY)
 
     def of_release_0_10(checkpoint):
-        del checkpoint["tracking"], checkpoint["recent_deletes"]
+        del checkpoint["tracking"], checkpoint["losses"]
 
     def a_day_old(checkpoint):
         checkpoint["tracking"]["listed_unix_ms"] -= 24 * 3600 * 1000
@@ -159,7 +161,7 @@ def deletes_add_up():
     keys = [f"dfs://slices/{key}" for key in TWENTY]
     for start in range(0, 10, 2):
         site.run("rm", *keys[start : start + 2])
-        small("slices", deleted=2, full_passes=int(start >= 4))
+        small("slices", deleted=2, full_passes=0)
     site.run("rm", keys[10])
     for flags in [["--incremental"], ["--incremental"], []]:
         assert mirror("slices", "--delete", *flags, exits=(4,), deleted=0)["failed"][0]["code"] == "too_many_deletes"
@@ -168,68 +170,111 @@ def deletes_add_up():
     small("slices", deleted=1)
 
 
-def as_if_no_time_had_passed(checkpoint):
-    (checkpoint["recent_deletes"].get("replaced") or {})["since_ms"] = int(time.time() * 1000)
+def ten_minutes_later(checkpoint):
+    def shift(value):
+        for name, one in value.items() if isinstance(value, dict) else enumerate(value):
+            if isinstance(one, dict | list):
+                shift(one)
+            elif one and str(name).endswith("_ms") and name != "newest_unix_ms":
+                value[name] -= 600_000
+
+    shift(checkpoint)
 
 
-def replaced_files_add_up():
-    """A program encrypts one file after the other. Each new file made up for a delete, so all copies went."""
+def slowly(bucket, steps, *flags):
+    """Ransomware takes these steps with four files at a time, and a pass follows each. Returns the originals left."""
     forget_checkpoints()
-    mirrored("replaced", TWENTY)
-    keys = [*TWENTY]
-    for batch, exits in [(keys[:8], (0,)), (keys[8:14], (4,))]:
-        site.put("replaced", {f"{key}.enc": f"other {key}" for key in batch})
-        site.run("rm", *(f"dfs://replaced/{key}" for key in batch))
-        edit_checkpoint(as_if_no_time_had_passed)
-        mirror("replaced", "--incremental", "--delete", exits=exits)
-    assert set(keys[8:]) < set(standby.files("replaced"))
+    mirrored(bucket, TWENTY)
+    for start in range(0, 12, 4):
+        for step in steps:
+            step(bucket, [*TWENTY][start : start + 4])
+            edit_checkpoint(ten_minutes_later)
+            report = mirror(bucket, "--delete", *flags, exits=(0, 4))
+    assert [failure["code"] for failure in report["failed"]] == ["too_many_deletes"], report
+    return len(set(TWENTY.values()) & set(standby.files(bucket).values()))
 
 
-def replacements_in_other_passes_add_up():
-    """The same with a pass between new files and deletes. Each pass of new files cancelled the last deletes."""
-    forget_checkpoints()
-    mirrored("slowly", TWENTY)
-    keys = [*TWENTY]
-    for batch, exits in [(keys[:6], (0,)), (keys[6:12], (0,)), (keys[12:18], (4,))]:
-        site.put("slowly", {f"{key}.enc": f"other {key}" for key in batch})
-        edit_checkpoint(as_if_no_time_had_passed)
-        mirror("slowly", "--incremental", "--delete", copied=6)
-        site.run("rm", *(f"dfs://slowly/{key}" for key in batch))
-        edit_checkpoint(as_if_no_time_had_passed)
-        mirror("slowly", "--incremental", "--delete", exits=exits)
-    assert set(keys[12:]) < set(standby.files("slowly"))
+def encrypt(suffix):
+    return lambda bucket, keys: site.put(bucket, {key + suffix: f"secret {key}" for key in keys})
 
 
-def temporary_files_do_not_add_up():
-    """The second round stopped the mirror until --force."""
-    forget_checkpoints()
+def remove(bucket, keys):
+    site.run("rm", *(f"dfs://{bucket}/{key}" for key in keys))
+
+
+def rename(bucket, keys):
+    for key in keys:
+        site.run("mv", f"dfs://{bucket}/{key}", f"dfs://{bucket}/{key}.locked")
+
+
+def slow_ransomware_stops_at_half():
+    """Each new file made up for a delete after 30 s, and single full passes counted nothing, so all copies went."""
+    assert slowly("by-cron", [encrypt(".locked"), remove]) == 12
+    assert slowly("by-feed", [encrypt(".locked"), remove], "--incremental") == 12
+    for _ in range(2):
+        edit_checkpoint(lambda checkpoint: [ten_minutes_later(checkpoint) for _ in range(100)])
+        mirror("by-feed", "--delete", exits=(4,), stopped=1)
+    mirror("by-feed", "--delete", "--force", deleted=4)
+    remove("by-feed", ["f12"])
+    small("by-feed", deleted=1)
+
+
+def ransomware_that_renames_stops_too():
+    assert slowly("renamed-first", [rename, encrypt(".locked")], "--incremental") == 12
+    # An overwrite alone is passed on.
+    assert slowly("renamed-last", [encrypt(""), rename], "--incremental") == 8
+
+
+def churn_does_not_add_up():
+    """Temporary files beside others that stay, and numbered backups in a bucket of their own."""
     mirrored("scratch", TWENTY)
-    for number in range(2):
-        scratch = {f"tmp/{number}-{key}": f"{number} {key}" for key in [*TWENTY][:12]}
-        site.put("scratch", scratch)
-        mirror("scratch", "--incremental", "--delete", copied=12)
-        site.run("rm", "-r", "dfs://scratch/tmp/")
-        edit_checkpoint(as_if_no_time_had_passed)
+    for folder in ["one", "two"]:
+        site.put("scratch", {f"{folder}/{key}": f"{folder} {key}" for key in [*TWENTY][:12]})
+        small("scratch", copied=12)
+        site.run("rm", "-r", f"dfs://scratch/{folder}/")
         mirror("scratch", "--incremental", "--delete", deleted=12)
+    mirrored("rotated", {f"db-{day}.sql": str(day) for day in range(4)})
+    for day in range(4, 9):
+        site.put("rotated", {f"db-{day}.sql": str(day)})
+        remove("rotated", [f"db-{day - 4}.sql"])
+        small("rotated", copied=1, deleted=1)
 
 
-def moves_by_copy_and_delete_do_not_add_up():
-    """S3 clients rename so. With a pass between the two steps, the files counted as replaced."""
+def moves_in_two_steps_do_not_add_up():
+    """S3 clients rename by a copy and a delete, and a sync by an upload and a delete. A pass falls between the two."""
     forget_checkpoints()
-    mirrored("copied", {f"{folder}/{key}": folder + key for folder in "abc" for key in "wxyz"})
-    for folder in "abc":
-        site.run("cp", "-r", f"dfs://copied/{folder}/", f"dfs://copied/{folder}2/")
-        mirror("copied", "--incremental", "--delete", copied=4)
-        site.run("rm", "-r", f"dfs://copied/{folder}/")
-        edit_checkpoint(as_if_no_time_had_passed)
-        mirror("copied", "--incremental", "--delete", deleted=4)
+    mirrored("copied", {f"a/{key}": content for key, content in TWENTY.items()})
+    for old, new in ["ab", "bc", "cd"]:
+        if new == "c":
+            site.put("copied", {f"c/{key}": content for key, content in TWENTY.items()})
+        else:
+            site.run("cp", "-r", f"dfs://copied/{old}/", f"dfs://copied/{new}/")
+        small("copied", copied=20)
+        edit_checkpoint(ten_minutes_later)
+        site.run("rm", "-r", f"dfs://copied/{old}/")
+        mirror("copied", "--incremental", "--delete", deleted=20)
 
 
-def renames_do_not_add_up():
-    mirrored("moved", {f"{folder}/{key}": folder + key for folder in "abc" for key in "wxyz"})
-    for folder in "abc":
-        site.run("mv", "-r", f"dfs://moved/{folder}/", f"dfs://moved/{folder}2/")
-        mirror("moved", "--incremental", "--delete", copied=4, deleted=4)
+def renames_during_a_pass_do_not_add_up():
+    """The new names had moved on before they were copied, so the old ones counted as lost."""
+    files = {str(number): f"content {number}" for number in range(300)}
+    mirrored("moved", {f"a/{key}": content for key, content in files.items()})
+
+    def move(old, new):
+        site.run("mv", "-r", f"dfs://moved/{old}/", f"dfs://moved/{new}/")
+
+    def move_twice(old, middle, new):
+        move(old, middle)
+        command = site.command("mirror", "moved", "--to", standby.config, "--delete", "--incremental")
+        with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL):
+            until("a first copy", lambda: standby.attempt("ls", f"dfs://moved/{middle}/").returncode == 0, pause=0)
+            move(middle, new)
+        assert set(standby.files("moved").values()) == set(files.values())
+        mirror("moved", "--delete", "--incremental")
+
+    move_twice(*"abc")
+    move_twice(*"cde")
+    assert standby.files("moved") == {f"e/{key}": content for key, content in files.items()}
 
 
 def folders_are_never_empty():
@@ -302,11 +347,11 @@ if __name__ == "__main__":
             a_failure_is_tried_again,
             when_a_full_pass_is_due,
             deletes_add_up,
-            replaced_files_add_up,
-            replacements_in_other_passes_add_up,
-            temporary_files_do_not_add_up,
-            moves_by_copy_and_delete_do_not_add_up,
-            renames_do_not_add_up,
+            slow_ransomware_stops_at_half,
+            ransomware_that_renames_stops_too,
+            churn_does_not_add_up,
+            moves_in_two_steps_do_not_add_up,
+            renames_during_a_pass_do_not_add_up,
             folders_are_never_empty,
             with_a_key_that_only_reads,
             follows_without_a_listing,

@@ -196,6 +196,32 @@ def odd_keys():
     assert objects("offsite") == own
 
 
+def copies_that_the_server_hides():
+    """MinIO lists nothing below `notes/` beside an object `notes`, and the mirror said that it was in sync."""
+
+    def hides(keys, *more):
+        report = mirror("hidden", "--delete", *more, exits=(1, 4), failures=len(keys), synced_as_of=None)
+        named = [(one["path"], one["code"]) for one in report["failed"]]
+        assert named == [(f"dfs://hidden/{key}", "hidden_copy") for key in keys], report
+
+    mirrored("hidden", TWENTY | {"notes": b"file", "old/deep/a": b"a"}, "--versioning", "on")
+    put(gateway, "hidden", {"notes/2027.txt": b"inside"})
+    for more in [["--incremental"], ["--incremental"], [], ["--dry-run"]]:
+        hides(["notes/2027.txt"], *more)
+    put(gateway, "hidden", {"old": b"comes second", "notes/": b""})
+    hides(["notes/2027.txt", "old/deep/a"], "--incremental")
+    # A delete marker hides as much. The delete of a hidden copy is passed on.
+    site.run("rm", "dfs://hidden/notes", "dfs://hidden/old/deep/a")
+    hides(["notes/2027.txt"])
+    assert not s3.list_objects_v2(Bucket="hidden", Prefix="old/deep/").get("Contents")
+    listed = s3.list_object_versions(Bucket="hidden", Prefix="notes")
+    for version in listed["Versions"] + listed["DeleteMarkers"]:
+        if version["Key"] == "notes":
+            s3.delete_object(Bucket="hidden", Key="notes", VersionId=version["VersionId"])
+    small("hidden", failures=0)
+    assert objects("hidden") == TWENTY | {"old": b"comes second", "notes/": b"", "notes/2027.txt": b"inside"}
+
+
 def more_than_a_page():
     site.run("bucket", "create", "paged")
     site.put("paged", {f"{number:04} +": "" for number in range(1010)})
@@ -254,6 +280,7 @@ if __name__ == "__main__":
                 a_bucket_that_was_made_anew,
                 large_files,
                 odd_keys,
+                copies_that_the_server_hides,
                 more_than_a_page,
                 through_an_outage,
                 the_source_as_its_own_destination,

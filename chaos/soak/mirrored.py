@@ -10,8 +10,8 @@ from helpers import DFSCTL, dfsctl
 from worker import fetch
 
 STANDBY = os.environ["STANDBY"]
-# The mirror stops if over half of a bucket's files go within 30 s. A worker makes at most 60 steps in that time, and
-# has fewer slots than that. So with this many more files in its bucket it cannot provoke a stop.
+# The mirror stops if over half of the files go that a bucket had at one time. A worker has fewer than 60 slots.
+# So with this many more files in its bucket it cannot provoke a stop.
 BALLAST = 200
 # After a pass that has failed, the mirror waits up to so many seconds for its next round.
 ROUND_PAUSE = 30

@@ -2,7 +2,7 @@
 //! missing under both names, and no folder is empty for a moment.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 
 use dfs_client::ErrorCode;
 use dfs_client::v1::FileInfo;
@@ -13,7 +13,10 @@ use super::MirrorOptions;
 use super::bookmark::OwnWrites;
 use super::compare::{Change, Comparison};
 use super::files::{CONCURRENT_FILES, Transfers};
+use super::hidden::Suspects;
 use super::last_files::{last_files, waits};
+use super::loss_guard::MAX_NOTED_CHANGES;
+use super::losses::digest;
 use super::plan::Action;
 use super::report::{PassReport, SOURCE_DIVERGED, stop};
 use super::survey::Survey;
@@ -26,7 +29,26 @@ pub(super) struct Applied {
     /// Under keys that had no copy.
     pub new_copies: u64,
     pub deleted: u64,
+    /// The digests of the paths whose change has failed, or was out of date.
+    pub undone: HashSet<u64>,
     pub writes: OwnWrites,
+}
+
+/// The deletes that are left to a later pass.
+pub(super) enum Waiting {
+    /// By the digests of their paths.
+    Renamed(HashSet<u64>),
+    All,
+}
+
+impl Waiting {
+    fn reason(&self, path: &str) -> Option<CliError> {
+        let until = match self {
+            Self::Renamed(paths) => paths.contains(&digest(path)).then_some("its new name has arrived")?,
+            Self::All => "a later pass has checked that the source is not losing most of its files",
+        };
+        Some(CliError::failed(format!("its delete waits until {until}")))
+    }
 }
 
 pub(super) struct Applier<'a> {
@@ -34,15 +56,29 @@ pub(super) struct Applier<'a> {
     options: &'a MirrorOptions,
     transfers: &'a Transfers,
     applied: RefCell<Applied>,
+    waiting: Waiting,
+    suspects: RefCell<Suspects>,
 }
 
 impl<'a> Applier<'a> {
     pub fn new(comparison: &'a Comparison<'a>, options: &'a MirrorOptions, transfers: &'a Transfers) -> Self {
-        Self { comparison, options, transfers, applied: RefCell::default() }
+        let waiting = Waiting::Renamed(HashSet::new());
+        Self {
+            comparison,
+            options,
+            transfers,
+            applied: RefCell::default(),
+            waiting,
+            suspects: RefCell::default(),
+        }
     }
 
-    pub async fn run(self, survey: &mut Survey, report: &mut PassReport) -> Result<Applied, CliError> {
-        let failures = report.failures;
+    /// All but the deletes, which it returns.
+    pub async fn make_copies(
+        &self,
+        survey: &mut Survey,
+        report: &mut PassReport,
+    ) -> Result<Vec<Change>, CliError> {
         let (deletes, others): (Vec<_>, Vec<_>) =
             std::mem::take(&mut survey.changes).into_iter().partition(Change::is_delete);
         if survey.overflowed {
@@ -55,18 +91,43 @@ impl<'a> Applier<'a> {
             report.unchanged += survey.unchanged;
             self.apply_all(others, report).await?;
         }
-        if report.failures > failures && !self.options.force && survey.deletes_most_copies() {
-            let count = survey.deletes;
-            return Err(CliError::failed(format!(
-                "the deletes ({count}) wait until the renamed files have arrived"
-            )));
-        }
+        Ok(deletes)
+    }
+
+    pub fn applied(&mut self) -> &Applied {
+        self.applied.get_mut()
+    }
+
+    pub fn leave(&mut self, waiting: Waiting) {
+        self.waiting = waiting;
+    }
+
+    pub async fn make_deletes(
+        self,
+        survey: &Survey,
+        deletes: Vec<Change>,
+        report: &mut PassReport,
+    ) -> Result<Applied, CliError> {
         if deletes.len() as u64 == survey.deletes {
             self.delete_all(deletes, report).await?;
         } else {
             self.delete_listed(survey.deletes as usize, report).await?;
         }
+        // After the deletes, because one of them may have taken the object that was in the way.
+        self.fail_hidden(report).await?;
         Ok(self.applied.into_inner())
+    }
+
+    async fn fail_hidden(&self, report: &mut PassReport) -> Result<(), CliError> {
+        let mut fail = |path: &str, error: CliError| {
+            let failed = &mut self.applied.borrow_mut().failed;
+            if !failed.contains(path) {
+                note_failed(failed, path);
+                report.fail(path, error);
+            }
+        };
+        let suspects = self.suspects.take();
+        suspects.find_hidden(self.comparison, &mut fail).await
     }
 
     /// Reads the listings again. Only as many copies are deleted as the survey has checked, and the next pass gets the others.
@@ -85,8 +146,12 @@ impl<'a> Applier<'a> {
 
     async fn delete_all(&self, mut deletes: Vec<Change>, report: &mut PassReport) -> Result<(), CliError> {
         let Comparison { source, destination, folder, .. } = *self.comparison;
+        for change in &mut deletes {
+            change.failure = self.waiting.reason(&change.path);
+        }
         if let Some(holder) = destination.cluster().filter(|_| !self.options.dry_run) {
-            let paths = deletes.iter().map(|change| change.path.as_str()).collect();
+            let due = deletes.iter().filter(|change| change.failure.is_none());
+            let paths = due.map(|change| change.path.as_str()).collect();
             let kept = last_files(folder, (holder, &paths), (source, 0)).await?;
             let kept: BTreeSet<String> = kept.into_iter().map(str::to_owned).collect();
             for change in deletes.iter_mut().filter(|change| kept.contains(&change.path)) {
@@ -117,8 +182,16 @@ impl<'a> Applier<'a> {
                 outcome => outcome,
             };
             self.count(&change, &outcome);
+            let is_new =
+                change.copy.is_none() && matches!(outcome, Ok(Some(Action::Copy))) && !self.options.dry_run;
+            if destination.cluster().is_none() && (is_new || change.may_be_hidden) {
+                self.suspects.borrow_mut().add(&change.path, &folder.folder(), is_new);
+            }
             report.count(&change.path, change.file.as_ref(), outcome);
             self.transfers.progress.add_file();
+        }
+        if self.suspects.borrow().is_full() {
+            self.fail_hidden(report).await?;
         }
         Ok(())
     }
@@ -127,6 +200,9 @@ impl<'a> Applier<'a> {
         let markers = &self.comparison.rules.markers;
         let had_copy = change.copy.as_ref().is_some_and(|copy| markers.copied_version(copy).is_some());
         let mut applied = self.applied.borrow_mut();
+        if outcome.as_ref().ok() != Some(&change.action) && applied.undone.len() < MAX_NOTED_CHANGES {
+            applied.undone.insert(digest(&change.path));
+        }
         match outcome {
             Ok(Some(Action::Copy)) => applied.new_copies += u64::from(!had_copy),
             Ok(Some(Action::Delete)) => applied.deleted += 1,

@@ -1,5 +1,5 @@
 //! What a mirror notes about a folder on its own machine. It is evidence that the clusters do not keep for long. Without it a mirror
-//! makes a full pass and stops more often, a fail-back reports more conflicts, and nothing is lost.
+//! makes a full pass and counts its losses anew, and a fail-back reports more conflicts.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use tool_kit::address::Address;
 use tool_kit::safe_write::Root;
 
-use super::delete_guard::RecentDeletes;
 use super::files::changed_at;
+use super::losses::Losses;
 use super::target::Target;
 use super::tracking::Tracking;
 
@@ -30,7 +30,7 @@ pub(super) struct Checkpoint {
     #[serde(default)]
     pub tracking: Option<Tracking>,
     #[serde(default)]
-    pub recent_deletes: RecentDeletes,
+    pub losses: Losses,
 }
 
 /// At this position of the source, the destination had no copy of a version that the source had lost. So a recovery before it

@@ -15,6 +15,7 @@ use super::history::History;
 use super::plan::{Action, MirrorRules};
 use super::report::{SOURCE_DIVERGED, stop};
 use super::target::Target;
+use super::tracking::Tracking;
 
 /// Keys are compared in batches. Between two of them no request is in flight, so the caller may take its time.
 const BATCH_KEYS: usize = 1000;
@@ -28,6 +29,8 @@ pub(super) struct Change {
     pub copy: Option<FileInfo>,
     /// The action would destroy a copy of a version that the source does not know.
     pub destroys_only_copy: bool,
+    /// An S3 server has the copy, but no listing has shown it.
+    pub may_be_hidden: bool,
     /// Why nothing can be done for this key now.
     pub failure: Option<CliError>,
 }
@@ -50,6 +53,8 @@ pub(super) struct Comparison<'a> {
     pub rules: MirrorRules,
     pub verified: Option<&'a Verified>,
     pub synced: Option<&'a Synced>,
+    /// Of the last pass.
+    pub tracking: Option<&'a Tracking>,
     /// Known after the survey.
     pub failover: Option<Failover>,
     pub force: bool,
@@ -85,13 +90,18 @@ impl Comparison<'_> {
 
     /// Every key of either side.
     pub fn listed(&self) -> Batches<'_> {
+        let pending = self.tracking.iter().flat_map(|tracking| tracking.pending.keys().cloned());
         let listed = match self.has_destination {
-            true => self.destination.pairs(self.source, self.folder),
+            true => self.destination.pairs(self.source, self.folder, pending.collect()),
             false => pairs(self.folder, Some(self.source), None),
         };
         let is_whole = self.destination.cluster().is_some() || !self.has_destination;
         let compare = move |(path, pair): (String, FilePair)| async move {
-            if is_whole { self.compare(path, pair).await } else { self.look_up(path, pair.0).await }
+            if is_whole {
+                self.compare(path, pair).await
+            } else {
+                self.look_up(path, pair.0, pair.1.is_some()).await
+            }
         };
         listed
             .try_chunks(BATCH_KEYS)
@@ -106,7 +116,7 @@ impl Comparison<'_> {
     pub fn named<'s>(&'s self, paths: &'s BTreeSet<String>) -> Batches<'s> {
         let compare = move |path: &'s String| async move {
             let file = self.source.find(path).await?;
-            self.look_up(path.clone(), file).await
+            self.look_up(path.clone(), file, self.destination.cluster().is_some()).await
         };
         stream::iter(paths)
             .chunks(BATCH_KEYS)
@@ -117,9 +127,17 @@ impl Comparison<'_> {
     }
 
     /// A key that the destination refuses does not keep the others back.
-    async fn look_up(&self, path: String, file: Option<FileInfo>) -> Result<Change, CliError> {
+    async fn look_up(
+        &self,
+        path: String,
+        file: Option<FileInfo>,
+        is_listed: bool,
+    ) -> Result<Change, CliError> {
         match self.destination.find(&path, file.is_some()).await {
-            Ok(copy) => self.compare(path, (file, copy)).await,
+            Ok(copy) => {
+                let may_be_hidden = !is_listed && file.is_some() && copy.is_some();
+                Ok(Change { may_be_hidden, ..self.compare(path, (file, copy)).await? })
+            }
             Err(error) if self.destination.is_down(&error) => Err(error),
             Err(error) => Ok(Change { path, file, failure: Some(error), ..Change::default() }),
         }
@@ -145,6 +163,6 @@ impl Comparison<'_> {
             (Some(Action::Copy | Action::Delete), Some(copy)) => !self.may_destroy(copy).await?,
             _ => false,
         };
-        Ok(Change { path, action, file, copy, destroys_only_copy, failure: None })
+        Ok(Change { path, action, file, copy, destroys_only_copy, ..Change::default() })
     }
 }

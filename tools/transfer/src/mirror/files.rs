@@ -119,6 +119,11 @@ impl Side<'_> {
         Ok(hasher.finalize().as_bytes().to_vec())
     }
 
+    pub async fn has_files(&self, folder: &Address) -> Result<bool, CliError> {
+        let mut first = self.list(Listing { limit: 1, ..Listing::under(&folder.bucket, folder.prefix()) });
+        Ok(first.try_next().await?.is_some())
+    }
+
     /// By path.
     pub fn listing(&self, folder: &Address) -> SortedStream<'static, String, FileInfo> {
         self.list(Listing::under(&folder.bucket, folder.prefix()))

@@ -4,9 +4,9 @@
 //! The evidence is the cluster's own, so it also covers what happened while no mirror ran: the versions that it keeps, and its change
 //! feed, which refuses every cursor from before a recovery, however old.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::HashMap;
 
-use dfs_client::v1::{self, FileChangeCause, FileChangeKind, FileInfo};
+use dfs_client::v1::{self, FileChangeKind, FileInfo};
 use dfs_client::{DfsError, ErrorCode, FileRef};
 use tool_kit::CliError;
 use tool_kit::address::Address;
@@ -155,22 +155,24 @@ impl History<'_> {
         Ok((deletes.saturating_sub(puts), after))
     }
 
-    /// The paths to which files of these sizes were copied since then, oldest first. None without a feed.
-    pub async fn copies_since(&self, unix_ms: u64, sizes: &BTreeSet<u64>) -> Result<Vec<String>, CliError> {
+    /// Gives `take` each change behind this cursor and this time, with its path. Returns the next cursor, or None without a feed.
+    pub async fn read_since(
+        &self,
+        after: Option<u64>,
+        unix_ms: u64,
+        take: &mut dyn FnMut(String, &v1::FileChange),
+    ) -> Result<Option<u64>, CliError> {
         let bucket = &self.folder.bucket;
-        let mut watcher = self.side.client.watch(bucket, &self.folder.prefix(), None).since(unix_ms);
-        let mut paths = Vec::new();
+        let mut watcher = self.side.client.watch(bucket, &self.folder.prefix(), after).since(unix_ms);
         loop {
             let page = match watcher.read().await {
                 Ok(page) => page,
-                Err(error) if refusal(&error).is_some() => return Ok(paths),
+                Err(error) if refusal(&error).is_some() => return Ok(None),
                 Err(error) => return Err(self.side.error(error)),
             };
-            let copies = page.changes.iter().filter(|change| change.cause() == FileChangeCause::Copy);
-            let copies = copies.filter(|change| sizes.contains(&change.size));
-            paths.extend(copies.map(|change| format!("/{bucket}/{}", change.key)));
+            page.changes.iter().for_each(|change| take(format!("/{bucket}/{}", change.key), change));
             if !page.more {
-                return Ok(paths);
+                return Ok(Some(page.cursor));
             }
         }
     }

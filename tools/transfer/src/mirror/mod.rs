@@ -7,6 +7,7 @@
 //! version that was compared.
 
 mod apply;
+mod arrivals;
 mod attributes;
 mod bookmark;
 mod checkpoint;
@@ -16,9 +17,12 @@ mod fail_back;
 mod failover;
 mod files;
 mod follow;
+mod hidden;
 mod history;
 mod key_changes;
 mod last_files;
+mod loss_guard;
+mod losses;
 mod marker;
 mod pass;
 mod plan;
@@ -39,6 +43,7 @@ use tokio::time::Instant;
 use tool_kit::address::Address;
 use tool_kit::{CliError, Reporter};
 
+use self::arrivals::Arrivals;
 use self::checkpoint::CheckpointFile;
 pub use self::fail_back::{FailBack, FailBackConflict, FailBackOptions, FailBackReport};
 use self::files::{Side, Transfers};
@@ -109,6 +114,7 @@ pub struct Mirror<'a> {
 struct Folder {
     address: Address,
     checkpoint: CheckpointFile,
+    arrivals: Arrivals,
     /// Of the source's feed. None: the last pass has failed as a whole, or the next must be a full one.
     cursor: Option<u64>,
     alarm: Option<Alarm>,
@@ -194,7 +200,8 @@ impl<'a> Mirror<'a> {
             }
             folder.alarm.take_if(|alarm| alarm.has_rung());
             let before = (report.failures, report.stopped);
-            folder.cursor = match pass.mirror(&folder.address, &mut folder.checkpoint, report).await {
+            let Folder { address, checkpoint, arrivals, .. } = folder;
+            folder.cursor = match pass.mirror(address, checkpoint, arrivals, report).await {
                 Ok(cursor) => cursor,
                 Err(error) => {
                     report.fail(&folder.address.folder(), error);
@@ -223,7 +230,14 @@ impl<'a> Mirror<'a> {
         for address in found {
             let folder = known.remove(&address.path()).unwrap_or_else(|| {
                 let checkpoint = self.checkpoint(&address);
-                Folder { address, checkpoint, cursor: None, alarm: None, failures: (0, 0) }
+                Folder {
+                    address,
+                    checkpoint,
+                    arrivals: Arrivals::default(),
+                    cursor: None,
+                    alarm: None,
+                    failures: (0, 0),
+                }
             });
             self.folders.push(folder);
         }

@@ -12,15 +12,18 @@ use tool_kit::{CliError, Reporter};
 
 use super::MirrorOptions;
 use super::apply::{Applied, Applier};
+use super::arrivals::Arrivals;
 use super::bookmark::{Bookmark, OwnWrites};
 use super::checkpoint::{Checkpoint, CheckpointFile, Synced};
 use super::compare::Comparison;
-use super::delete_guard::{RecentDeletes, is_near_mass_delete};
+use super::delete_guard::is_near_mass_delete;
 use super::failover::Failover;
 use super::files::{Side, Transfers};
+use super::loss_guard::LossGuard;
+use super::losses::Losses;
 use super::marker::Markers;
 use super::plan::MirrorRules;
-use super::report::{PassReport, is_stop};
+use super::report::{PassReport, TOO_MANY_DELETES};
 use super::survey::Survey;
 use super::target::{Target, TargetBucket};
 use super::tracking::Tracking;
@@ -40,6 +43,8 @@ struct Surveyed {
     survey: Survey,
     /// What the checkpoint becomes, without the outcome of the changes.
     next: Checkpoint,
+    /// None if there are no losses to count.
+    guard: Option<LossGuard>,
     is_full: bool,
     /// The source's feed has more than one survey takes, up to this position.
     more_until: Option<u64>,
@@ -51,6 +56,7 @@ impl Pass<'_> {
         &self,
         folder: &Address,
         file: &mut CheckpointFile,
+        arrivals: &mut Arrivals,
         report: &mut PassReport,
     ) -> Result<Option<u64>, CliError> {
         let MirrorOptions { delete, overwrite, force, dry_run, .. } = *self.options;
@@ -63,11 +69,7 @@ impl Pass<'_> {
         let (has_destination, target) = (found.is_some(), found.unwrap_or_default());
         let mut until = u64::MAX;
         loop {
-            let mut stored = file.load(&bucket);
-            // A mirror that has stopped has no tracking, and must not go on by waiting.
-            if stored.tracking.is_some() {
-                stored.recent_deletes.expire_replaced(now_ms());
-            }
+            let stored = file.load(&bucket);
             let (markers, reverse) = (Markers::of(&bucket), target.reverse.clone());
             let labels_differ = destination.labels_differ();
             let mut comparison = Comparison {
@@ -79,10 +81,11 @@ impl Pass<'_> {
                 rules: MirrorRules { markers, reverse, delete, overwrite, labels_differ },
                 verified: stored.verified.as_ref(),
                 synced: stored.synced.as_ref(),
+                tracking: stored.tracking.as_ref(),
                 failover: None,
                 force,
             };
-            let surveyed = match self.survey_hinted(&comparison, &target, &stored, until).await? {
+            let surveyed = match self.survey_hinted(&comparison, &target, &stored, arrivals, until).await? {
                 Some(surveyed) => surveyed,
                 None => {
                     report.full_passes += 1;
@@ -90,7 +93,15 @@ impl Pass<'_> {
                         // Whatever has called for this pass still does if it fails or stops.
                         self.save(file, &Checkpoint { tracking: None, ..stored.clone() });
                     }
-                    let surveyed = self.survey_listed(&comparison, &target, &stored, report).await?;
+                    // The feed may have a gap.
+                    *arrivals = Arrivals::default();
+                    let surveyed = self.survey_listed(&comparison, &target, &stored, arrivals, report).await;
+                    if surveyed.as_ref().is_err_and(|error| error.code == TOO_MANY_DELETES) {
+                        let mut stopped = Checkpoint { tracking: None, ..stored.clone() };
+                        stopped.losses.stop(now_ms());
+                        self.save(file, &stopped);
+                    }
+                    let surveyed = surveyed?;
                     comparison.failover = Failover::detect(&comparison, &surveyed.survey).await?;
                     surveyed
                 }
@@ -110,6 +121,7 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         stored: &Checkpoint,
+        arrivals: &mut Arrivals,
         until: u64,
     ) -> Result<Option<Surveyed>, CliError> {
         let MirrorOptions { delete, force, dry_run, incremental, .. } = *self.options;
@@ -135,18 +147,20 @@ impl Pass<'_> {
 
         let mut survey = comparison.survey(tracking.source.cursor, comparison.named(&paths)).await?;
         survey.copies = survey.copies.max(tracking.copies);
-        let recent = &stored.recent_deletes;
         // Only the counts of a listing tell a lost copy from a failover, and many deletes from too many.
-        if survey.lost_copies > 0 || is_near_mass_delete(survey.deletes, recent, survey.copies) {
+        if survey.lost_copies > 0
+            || is_near_mass_delete(survey.deletes, survey.copies)
+            || comparison.check(&survey, stored.accepts_earlier_copies).is_err()
+        {
             return Ok(None);
         }
-        match comparison.check(&survey, stored.accepts_earlier_copies, recent).await {
-            Err(error) if is_stop(&error) => return Ok(None),
-            checked => checked?,
+        let guard = LossGuard::new(comparison, &mut survey, stored, arrivals, now_ms()).await?;
+        if guard.as_ref().is_some_and(|guard| guard.check(self.destination).is_err()) {
+            return Ok(None);
         }
         tracking.add(&survey, delete);
         let next = Checkpoint { tracking: Some(tracking), ..stored.clone() };
-        Ok(Some(Surveyed { survey, next, is_full: false, more_until }))
+        Ok(Some(Surveyed { survey, next, guard, is_full: false, more_until }))
     }
 
     async fn survey_listed(
@@ -154,6 +168,7 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         stored: &Checkpoint,
+        arrivals: &mut Arrivals,
         report: &mut PassReport,
     ) -> Result<Surveyed, CliError> {
         let MirrorOptions { delete, force, .. } = *self.options;
@@ -162,16 +177,21 @@ impl Pass<'_> {
             Some(history) => Some(history.now().await?),
             None => None,
         };
-        let survey = comparison.survey(comparison.history().now().await?, comparison.listed()).await?;
-        let mut next = stored.clone();
-        next.recent_deletes.resume(survey.copies, listed_unix_ms);
+        let mut survey = comparison.survey(comparison.history().now().await?, comparison.listed()).await?;
+        let mut next = Checkpoint { tracking: None, ..stored.clone() };
+        next.losses.resume(survey.copies, survey.position);
+        let guard = LossGuard::new(comparison, &mut survey, &next, arrivals, now_ms()).await?;
         if force {
-            (next.accepts_earlier_copies, next.recent_deletes) = (true, RecentDeletes::default());
-        } else if let Err(error) =
-            comparison.check(&survey, stored.accepts_earlier_copies, &next.recent_deletes).await
+            (next.accepts_earlier_copies, next.losses) = (true, Losses::default());
+        } else if let Err(error) = comparison
+            .check(&survey, stored.accepts_earlier_copies)
+            .and_then(|()| guard.iter().try_for_each(|guard| guard.check(self.destination)))
         {
             report.add_pending(survey.oldest_pending_ms);
             return Err(error);
+        }
+        if delete {
+            next.losses.go_on();
         }
         if survey.is_empty() && self.is_file(folder).await {
             return Err(nothing_under(folder).with_hint("name a bucket or a folder, not a file"));
@@ -191,7 +211,7 @@ impl Pass<'_> {
             newest_unix_ms: survey.newest_unix_ms,
             has_leftovers: !delete && survey.has_leftovers(),
         });
-        Ok(Surveyed { survey, next, is_full: true, more_until: None })
+        Ok(Surveyed { survey, next, guard, is_full: true, more_until: None })
     }
 
     /// Makes the changes, and then saves the checkpoint.
@@ -200,34 +220,23 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         (file, stored): (&mut CheckpointFile, &Checkpoint),
-        Surveyed { mut survey, mut next, is_full, more_until }: Surveyed,
+        Surveyed { mut survey, mut next, guard, is_full, more_until }: Surveyed,
         report: &mut PassReport,
     ) -> Result<Option<u64>, CliError> {
-        let MirrorOptions { force, dry_run, incremental, .. } = *self.options;
-        // Single full passes each stand alone, unless they join the deletes of a mirror that follows.
-        let counts_deletes = !force && (incremental || next.recent_deletes.files() > 0);
-        next.recent_deletes.expire_replaced(now_ms());
-        let replaced = match counts_deletes && next.tracking.is_some() {
-            true => comparison.count_replaced(&survey, &next.recent_deletes, now_ms()).await?,
-            false => 0,
-        };
-        if survey.deletes > 0 {
-            let recent_deletes = next.recent_deletes.before_deletes(counts_deletes.then_some(survey.copies));
-            self.save(file, &Checkpoint { tracking: None, recent_deletes, ..stored.clone() });
-        }
         let skipped = next.tracking.as_ref().map_or(0, |tracking| tracking.pending.len() as u64);
         let failures = report.failures;
-        let Applied { failed, new_copies, deleted, writes } =
-            Applier::new(comparison, self.options, self.transfers).run(&mut survey, report).await?;
+        let unfinished =
+            Checkpoint { tracking: stored.tracking.clone().filter(|_| !is_full), ..stored.clone() };
+        let applied =
+            self.change(comparison, (&mut *file, unfinished), &mut survey, guard.as_ref(), report).await?;
+        if let Some(guard) = guard {
+            next.losses = guard.after(&applied);
+        }
+        let Applied { failed, new_copies, deleted, writes, .. } = applied;
         let mut is_clean = report.failures == failures && skipped == 0;
         report.failures += if more_until.is_none() { skipped } else { 0 };
-        if dry_run {
+        if self.options.dry_run {
             return Ok(None);
-        }
-        if counts_deletes {
-            // What fails is tried in every pass, and must not add up.
-            next.recent_deletes.record(deleted, new_copies, now_ms());
-            next.recent_deletes.add_replaced(replaced.min(deleted), survey.position, now_ms());
         }
         let (mut newest_unix_ms, mut own_files) = (survey.newest_unix_ms, survey.own_files);
         if let Some(mut tracking) = next.tracking.take() {
@@ -261,6 +270,32 @@ impl Pass<'_> {
         }
         self.save(file, &next);
         Ok(next.tracking.map(|tracking| tracking.source.cursor))
+    }
+
+    /// Before each half it saves `unfinished`, with what the count of losses needs if the pass is killed.
+    async fn change(
+        &self,
+        comparison: &Comparison<'_>,
+        (file, mut unfinished): (&mut CheckpointFile, Checkpoint),
+        survey: &mut Survey,
+        guard: Option<&LossGuard>,
+        report: &mut PassReport,
+    ) -> Result<Applied, CliError> {
+        if let Some(guard) = guard {
+            unfinished.losses = guard.before.clone();
+            self.save(file, &unfinished);
+        }
+        let mut applier = Applier::new(comparison, self.options, self.transfers);
+        let deletes = applier.make_copies(survey, report).await?;
+        if survey.deletes > 0 {
+            if let Some(guard) = guard {
+                let (waiting, losses) = guard.before_deletes(comparison, applier.applied()).await?;
+                applier.leave(waiting);
+                unfinished.losses = losses;
+            }
+            self.save(file, &Checkpoint { tracking: None, ..unfinished });
+        }
+        applier.make_deletes(survey, deletes, report).await
     }
 
     /// An empty folder is in sync. A file that was named as a folder is not.

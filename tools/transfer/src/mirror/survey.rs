@@ -1,35 +1,31 @@
 //! The first half of a pass over a folder. It changes nothing: it finds what differs, and whether the mirror must stop.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use dfs_client::v1::FileInfo;
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use tool_kit::CliError;
 use tool_kit::batch::files;
 
 use super::checkpoint::Verified;
 use super::compare::{Batches, Change, Comparison};
-use super::delete_guard::{REPLACED_WINDOW_MS, RecentDeletes, count_renamed, is_mass_delete};
-use super::files::{CONCURRENT_FILES, changed_at};
+use super::files::changed_at;
+use super::losses::Changes;
 use super::marker::MARKER;
 use super::plan::Action;
-use super::report::{SOURCE_DIVERGED, TOO_MANY_DELETES, stop};
+use super::report::{SOURCE_DIVERGED, stop};
 
 /// With more changes the listings are read a second time.
 const MAX_HELD_CHANGES: usize = 100_000;
 const MAX_UNPROVEN: usize = 100_000;
-/// While the source goes on deleting, it is watched this often and this many times to see how far it goes.
-const SETTLE_PAUSE: Duration = Duration::from_secs(1);
-const SETTLE_ROUNDS: usize = 20;
-/// So many recent files are looked up for each delete, in search of its new name.
-const CANDIDATES_PER_DELETE: usize = 4;
 
 #[derive(Default)]
 pub(super) struct Survey {
     /// The keys that need something, unless there are more than fit.
     pub changes: Vec<Change>,
     pub overflowed: bool,
+    /// For the count of losses. Empty without `--delete`, and with `--force`.
+    pub noted: Changes,
     /// Of the source, before it was looked at.
     pub position: u64,
     /// The last positions at which one of the files has changed: at the source, and at the destination.
@@ -46,6 +42,8 @@ pub(super) struct Survey {
     /// Those that the last clean pass had left, and that are gone.
     pub lost_copies: u64,
     pub copies: u64,
+    /// The highest version of which there is a copy.
+    pub newest_copied: u64,
     source_files: u64,
     only_copies: Sample,
     /// Files with another bucket's marker; and those of them that are older than the source's bucket.
@@ -64,16 +62,6 @@ impl Survey {
     /// The destination has copies that a pass with `--delete` would remove, or stop at.
     pub fn has_leftovers(&self) -> bool {
         !self.orphans.is_empty() || self.other_copies.count > 0
-    }
-
-    fn to_copy(&self) -> impl Iterator<Item = &FileInfo> {
-        let added = self.changes.iter().filter(|change| change.action == Some(Action::Copy));
-        added.filter_map(|change| change.file.as_ref())
-    }
-
-    /// After the check, this means that they were renamed.
-    pub fn deletes_most_copies(&self) -> bool {
-        is_mass_delete(self.deletes, self.copies, self.added)
     }
 }
 
@@ -104,9 +92,12 @@ impl Comparison<'_> {
     pub async fn survey(&self, position: u64, mut batches: Batches<'_>) -> Result<Survey, CliError> {
         let mut survey = Survey { position, ..Survey::default() };
         while let Some(batch) = batches.try_next().await? {
+            if self.rules.delete && !self.force {
+                self.note_changes(&batch, &mut survey.noted).await?;
+            }
             for change in batch {
                 self.count(&mut survey, &change);
-                if change.action.is_none() && change.failure.is_none() {
+                if change.action.is_none() && change.failure.is_none() && !change.may_be_hidden {
                     survey.unchanged += u64::from(change.file.is_some());
                 } else if survey.changes.len() < MAX_HELD_CHANGES {
                     survey.changes.push(change);
@@ -147,6 +138,7 @@ impl Comparison<'_> {
         match copied {
             Some(version) => {
                 survey.copies += 1;
+                survey.newest_copied = survey.newest_copied.max(version);
                 if change.file.is_none() && change.action.is_none() && survey.orphans.len() <= MAX_UNPROVEN {
                     survey.orphans.insert(version);
                 }
@@ -166,14 +158,9 @@ impl Comparison<'_> {
         }
     }
 
-    /// Fails if the mirror must stop.
-    pub async fn check(
-        &self,
-        survey: &Survey,
-        accepts_earlier_copies: bool,
-        recent: &RecentDeletes,
-    ) -> Result<(), CliError> {
-        let (fetch, undelete) = self.destination.ways_back();
+    /// Fails if the mirror must stop, because the source went back or was made anew.
+    pub fn check(&self, survey: &Survey, accepts_earlier_copies: bool) -> Result<(), CliError> {
+        let fetch = self.destination.ways_back().0;
         if survey.only_copies.count > 0 {
             return Err(self.diverged(&survey.only_copies));
         }
@@ -186,96 +173,7 @@ impl Comparison<'_> {
             );
             return Err(stop(SOURCE_DIVERGED, message));
         }
-        if survey.deletes == 0 {
-            return Ok(());
-        }
-        let all = survey.copies + recent.files();
-        let (gone, old) = (self.gone(survey, u64::MAX), self.gone(survey, recent.newest_counted()));
-        // Temporary files count among the deletes, but not among the files that were replaced.
-        let deleted = survey.deletes + recent.files();
-        let replaced = self.replaced_deletes(survey, recent) + recent.lost();
-        let further = self.further_deletes(survey, deleted.max(replaced), all).await?;
-        let mut lost = 0;
-        for (count, copies) in [(deleted + further, gone), (replaced + further, old)] {
-            if is_mass_delete(count, all, survey.added) {
-                lost = lost.max(count.saturating_sub(self.count_renamed(survey, copies, &[]).await?));
-            }
-        }
-        if is_mass_delete(lost, all, survey.added) {
-            let message = format!(
-                "the source was emptied, or has lost most of its files: --delete would take {} of the destination's {all} copies. \
-                 The mirror stops. {undelete} brings them back; one pass with --force deletes them",
-                lost.min(all)
-            );
-            return Err(stop(TOO_MANY_DELETES, message));
-        }
         Ok(())
-    }
-
-    /// The copies of versions up to `newest` that are to be deleted.
-    fn gone<'s>(&self, survey: &'s Survey, newest: u64) -> Vec<&'s FileInfo> {
-        let gone = survey.changes.iter().filter(|change| change.is_delete());
-        let gone = gone.filter_map(|change| change.copy.as_ref());
-        gone.filter(|copy| self.rules.markers.copied_version(copy) <= Some(newest)).collect()
-    }
-
-    /// All deletes but those of temporary files. One that the survey does not hold counts.
-    fn replaced_deletes(&self, survey: &Survey, recent: &RecentDeletes) -> u64 {
-        let temporary = self.gone(survey, u64::MAX).len() - self.gone(survey, recent.newest_counted()).len();
-        survey.deletes - temporary as u64
-    }
-
-    /// How many of `gone` have a new name, which this pass copies or which is among `earlier`.
-    async fn count_renamed(
-        &self,
-        survey: &Survey,
-        gone: Vec<&FileInfo>,
-        earlier: &[FileInfo],
-    ) -> Result<u64, CliError> {
-        let added = survey.to_copy().chain(earlier).collect();
-        count_renamed((self.destination, gone), (self.source.into(), added)).await
-    }
-
-    /// The deletes that are no renames. The files that replace them may come in another pass.
-    pub async fn count_replaced(
-        &self,
-        survey: &Survey,
-        recent: &RecentDeletes,
-        now_ms: u64,
-    ) -> Result<u64, CliError> {
-        let gone = self.gone(survey, recent.newest_counted());
-        let count = self.replaced_deletes(survey, recent);
-        if gone.is_empty() {
-            return Ok(count);
-        }
-        // S3 clients rename by a copy and a delete, and a pass can fall between the two.
-        let sizes: BTreeSet<u64> = gone.iter().map(|copy| copy.size).collect();
-        let mut known: BTreeSet<&str> = survey.to_copy().map(|file| file.path.as_str()).collect();
-        let copies = self.history().copies_since(now_ms.saturating_sub(REPLACED_WINDOW_MS), &sizes).await?;
-        let paths = copies.iter().rev().filter(|path| known.insert(path.as_str()));
-        let found = stream::iter(paths.take(gone.len() * CANDIDATES_PER_DELETE))
-            .map(|path| self.source.find(path))
-            .buffer_unordered(CONCURRENT_FILES);
-        let earlier: Vec<_> = found.try_collect::<Vec<_>>().await?.into_iter().flatten().collect();
-        Ok(count.saturating_sub(self.count_renamed(survey, gone, &earlier).await?))
-    }
-
-    /// What the source deletes since the survey began, until it pauses or they are too many. A pass can fall into the start of an
-    /// `rm -r`. Those that the listing has seen too count twice, in this pass only.
-    async fn further_deletes(&self, survey: &Survey, lost: u64, all: u64) -> Result<u64, CliError> {
-        let (mut further, mut cursor) = (0, survey.position);
-        for _ in 0..SETTLE_ROUNDS {
-            if is_mass_delete(lost + further, all, survey.added) {
-                break;
-            }
-            tokio::time::sleep(SETTLE_PAUSE).await;
-            let (deletes, next) = self.history().net_deletes(cursor).await?;
-            if deletes == 0 {
-                break;
-            }
-            (further, cursor) = (further + deletes, next);
-        }
-        Ok(further)
     }
 
     /// What a survey that has passed the check proves.

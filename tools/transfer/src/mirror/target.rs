@@ -4,7 +4,7 @@
 use dfs_client::v1::{self, FileChangeKind, FileInfo};
 use dfs_client::{Condition, ErrorCode, FileRef, ReadStream};
 use dfs_types::ids::hex;
-use futures::{StreamExt as _, TryStreamExt as _};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
 use tool_kit::merge_join::SortedStream;
 use tool_kit::merge_join::merge_join;
@@ -124,14 +124,24 @@ impl<'a> Target<'a> {
         sample.try_any(std::future::ready).await
     }
 
-    /// Each path that one of the two sides lists. An S3 server lists no metadata, so its half is left to [`Self::find`].
-    pub fn pairs(self, source: Side<'_>, folder: &Address) -> SortedStream<'a, String, FilePair> {
-        match self {
-            Self::Cluster(side) => pairs(folder, Some(source), Some(side)),
-            Self::S3(s3) => merge_join(source.listing(folder), s3.listing(folder))
-                .map_ok(|(path, (file, _))| (path, (file, None)))
-                .boxed_local(),
-        }
+    /// Each path that one of the two sides lists. An S3 server lists no metadata, so its half only says that it has listed the path,
+    /// and is left to [`Self::find`]. It may also hide objects, so the paths in `pending` are added.
+    pub fn pairs(
+        self,
+        source: Side<'_>,
+        folder: &Address,
+        pending: Vec<String>,
+    ) -> SortedStream<'a, String, FilePair> {
+        let s3 = match self {
+            Self::Cluster(side) => return pairs(folder, Some(source), Some(side)),
+            Self::S3(s3) => s3,
+        };
+        let pending = stream::iter(pending).map(|path| Ok((path, ()))).boxed_local();
+        merge_join(source.listing(folder), merge_join(s3.listing(folder), pending))
+            .map_ok(|(path, (file, there))| {
+                (path, (file, there.and_then(|(listed, _)| listed).map(|()| FileInfo::default())))
+            })
+            .boxed_local()
     }
 
     /// `is_wanted`: the source has a file under this path.

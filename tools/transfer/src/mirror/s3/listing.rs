@@ -45,6 +45,20 @@ impl S3Destination {
         Ok(self.page(folder, "", "2").await?.0.is_empty())
     }
 
+    /// Whether the server lists more than the folder's own marker.
+    pub(in crate::mirror) async fn lists_below(&self, folder: &Address) -> Result<bool, CliError> {
+        let (marker, mut token) = (folder.folder(), String::new());
+        loop {
+            let (paths, next) = self.page(folder, &token, "2").await?;
+            match next {
+                _ if paths.iter().any(|path| *path != marker) => return Ok(true),
+                // A page may be empty where many keys have a delete marker.
+                Some(next) => token = next,
+                None => return Ok(false),
+            }
+        }
+    }
+
     async fn page(
         &self,
         folder: &Address,

@@ -96,6 +96,12 @@ impl S3Destination {
         (self.bucket_for(bucket), format!("{}{key}", self.prefix))
     }
 
+    /// For messages: the object for a path of the source.
+    pub(super) fn url_of(&self, path: &str) -> String {
+        let (bucket, key) = self.locate(path);
+        format!("s3://{bucket}/{key}")
+    }
+
     pub(super) async fn has_bucket(&self, source_bucket: &str) -> Result<bool, CliError> {
         // Unlike the response to HEAD, this one says why it is a refusal.
         let query = [("list-type", "2"), ("max-keys", "1"), ("prefix", self.prefix.as_str())];
