@@ -1,5 +1,6 @@
 //! What users give to anonymous readers: share links and published files.
 
+mod access_report;
 pub mod handed_out;
 mod link_settings;
 pub mod links;
