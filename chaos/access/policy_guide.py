@@ -147,9 +147,9 @@ def allows_reach_the_owners_buckets_and_denies_all():
     ann.put_object(Bucket="home-ann", Key="diary", Body=b"x")
     dfsctl("group add staff")
     dfsctl("group join staff wide")
-    give("everything", "staff", statement("Allow", "*", "*"))
+    give("everything", "staff", statement("Allow", "admin:*", "*"), statement("Allow", "*", "*"))
     assert allowed(wide.get_object, "photos/private") and not allowed(wide.get_object, "home-ann/diary")
-    assert access("photos/")["wide"] == ("yes yes yes yes", "Allow in statement 1 of policy everything (group staff)")
+    assert access("photos/")["wide"] == ("yes yes yes yes", "Allow in statement 2 of policy everything (group staff)")
     assert "wide" not in access("home-ann/")
     dfsctl("--config wide.toml user ls", code=DENIED)
     assert "through the group staff" in dfsctl("policy detach everything wide").stderr
@@ -198,7 +198,7 @@ def the_policy_of_a_key_only_narrows():
         assert allowed(key.get_object, "photos/uploads/a")
         assert not allowed(key.put_object, "photos/uploads/c") and not allowed(key.get_object, "photos/private")
     listed = rest("GET /s3_keys?user=app")["keys"]
-    assert [key["label"] for key in listed if key["policy"]] == ["thumbnails", "rest"], listed
+    assert {key["label"] for key in listed if key["policy"]} == {"thumbnails", "rest"}, listed
     assert made["secret_key"] not in json.dumps(listed)
     rest(f"DELETE /s3_keys/{made['key']['key_id']}", user="app")
     assert len(dfsctl_json("s3key ls --user app")["s3_keys"]) == 2

@@ -12,7 +12,10 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Mount commands", &["mount", "spool"]),
     ("Bucket and object commands", &["bucket", "quota", "tag", "lock", "upload", "watch", "prove"]),
     ("Migration and mirror commands", &["import", "mirror", "fail-back"]),
-    ("Access commands", &["login", "logout", "user", "group", "apikey", "s3key", "audit"]),
+    (
+        "Access commands",
+        &["login", "logout", "user", "group", "policy", "access", "apikey", "s3key", "audit"],
+    ),
     (
         "Cluster commands",
         &[

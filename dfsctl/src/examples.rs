@@ -47,7 +47,10 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["cluster", "certificates", "ls"], "dfsctl cluster certificates ls"),
     (&["cluster", "certificates", "accept"], "dfsctl cluster certificates accept secrets/n2/cert.pem"),
     (&["chunk", "locations"], "dfsctl chunk locations 5f7a...e1 --file dfs://photos/film.mkv"),
-    (&["user", "add"], "dfsctl user add ann\n  dfsctl user add backup --role readonly --key-file backup.key"),
+    (
+        &["user", "add"],
+        "dfsctl user add ann\n  dfsctl user add backup --role readonly --key-file backup.key\n  dfsctl user add app --managed",
+    ),
     (
         &["user", "invite"],
         "dfsctl user invite ann --new --home-bucket --console https://console.example.com\n  dfsctl user invite ann --reset --expires 1d --console https://console.example.com",
@@ -55,7 +58,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["user", "uninvite"], "dfsctl user uninvite ann"),
     (&["user", "ls"], "dfsctl user ls"),
     (&["user", "show"], "dfsctl user show ann"),
-    (&["user", "set"], "dfsctl user set ann --role readonly"),
+    (&["user", "set"], "dfsctl user set ann --role readonly\n  dfsctl user set app --managed on"),
     (&["user", "disable"], "dfsctl user disable ann"),
     (&["user", "enable"], "dfsctl user enable ann"),
     (&["user", "link"], "dfsctl user link ann --subject 248289761001"),
@@ -86,7 +89,7 @@ const EXAMPLES: &[(&[&str], &str)] = &[
     (&["apikey", "revoke"], "dfsctl apikey revoke backup"),
     (
         &["s3key", "create"],
-        "dfsctl s3key create restic --bucket backups --write\n  dfsctl s3key create app --user ann --from-file old.env --bucket photos --prefix app/\n  eval \"$(dfsctl s3key create laptop --env)\"",
+        "dfsctl s3key create restic --bucket backups --write\n  dfsctl s3key create app --user ann --from-file old.env --bucket photos --prefix app/\n  dfsctl s3key create thumbnails --policy read-only.json\n  eval \"$(dfsctl s3key create laptop --env)\"",
     ),
     (&["s3key", "ls"], "dfsctl s3key ls\n  dfsctl s3key ls --user ann"),
     (&["s3key", "revoke"], "dfsctl s3key revoke restic"),

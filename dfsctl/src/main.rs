@@ -1,5 +1,6 @@
 //! `dfsctl`, the command line of a cluster. Each command has a file of its own.
 
+mod access;
 mod access_level;
 mod apikey;
 mod audit;
@@ -15,6 +16,7 @@ mod examples;
 mod explain;
 mod file;
 mod folder_grant;
+mod iam_policy;
 mod import;
 mod invitation;
 mod ipfs;
@@ -161,6 +163,8 @@ enum Command {
     Chunk(chunk::ChunkArgs),
     User(user::UserArgs),
     Group(user::GroupArgs),
+    Policy(iam_policy::PolicyArgs),
+    Access(access::AccessArgs),
     Quota(quota::QuotaArgs),
     #[command(name = "apikey")]
     ApiKey(apikey::ApiKeyArgs),
@@ -318,6 +322,8 @@ async fn run(command: Command, context: Context) -> Result<(), CliError> {
         Command::Chunk(args) => chunk::run(args, &context).await,
         Command::User(args) => user::run(args, &context).await,
         Command::Group(args) => user::run_group(args, &context).await,
+        Command::Policy(args) => iam_policy::run(args, &context).await,
+        Command::Access(args) => access::run(args, &context).await,
         Command::Quota(args) => quota::run(args, &context).await,
         Command::ApiKey(args) => apikey::run(args, &context).await,
         Command::S3Key(args) => s3key::run(args, &context).await,

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use crate::apikey::{Wanted, end, file_for, find, key_json, revoke, scope, until};
 use crate::key_file::KeyFile;
-use crate::{CliError, Context, blocking, format, key_pair, table, text_file};
+use crate::{CliError, Context, blocking, format, iam_policy, key_pair, table, text_file};
 
 /// Make, list and revoke S3 keys, for tools that use the cluster through a gateway
 #[derive(clap::Args, Debug)]
@@ -24,7 +24,7 @@ enum S3KeyCommand {
     /// Make an S3 key, and write it to a file, as lines for a shell
     Create {
         #[command(flatten)]
-        wanted: Wanted,
+        wanted: Box<Wanted>,
         /// The file for the key, which must not exist yet [default: LABEL.s3.env]
         #[arg(long, value_name = "FILE", conflicts_with = "env")]
         key_file: Option<PathBuf>,
@@ -43,6 +43,9 @@ enum S3KeyCommand {
         /// Only for keys that begin with this, such as app/, and for no setting of a bucket
         #[arg(long, value_name = "PREFIX", value_parser = parse_prefix)]
         prefix: Option<String>,
+        /// Only for what both the user and the policy in this file allow
+        #[arg(long, value_name = "FILE", conflicts_with_all = ["prefix", "bucket", "how much"])]
+        policy: Option<PathBuf>,
         /// Take over the pair in this file, which has AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (administrators only)
         #[arg(long, value_name = "FILE")]
         from_file: Option<PathBuf>,
@@ -66,15 +69,23 @@ enum S3KeyCommand {
 pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     match args.command {
-        S3KeyCommand::Create { wanted, key_file, env, endpoint, ca, no_ca, prefix, from_file } => {
+        S3KeyCommand::Create { wanted, key_file, env, endpoint, ca, no_ca, prefix, policy, from_file } => {
             let config = context.config_file()?;
             let (endpoint, ca) = blocking(move || gateway(&config, endpoint, ca)).await??;
             let pair = blocking(move || from_file.as_deref().map(key_pair::read).transpose()).await??;
+            let policy = blocking(move || policy.as_deref().map(iam_policy::read).transpose()).await??;
             let s3 = S3KeyOptions { key_prefix: prefix.unwrap_or_default(), pair, ..Default::default() };
             let path = key_file.unwrap_or_else(|| file_for(&wanted.label, "s3.env"));
             let file = if env { None } else { Some(KeyFile::create(path)?) };
             let (options, current) = wanted.options(&client).await?;
-            let key = client.create_s3_key_with(&options, &s3, &current).await?;
+            let key = match &policy {
+                Some(document) => {
+                    let pair =
+                        s3.pair.as_ref().map(|(access_key, secret)| (access_key.as_str(), secret.as_str()));
+                    client.create_s3_key_with_policy(&options, document, pair, &current).await?
+                }
+                None => client.create_s3_key_with(&options, &s3, &current).await?,
+            };
             let secret_key =
                 s3.pair.map_or_else(|| Zeroizing::new(key.secret_key.clone()), |(_, secret)| secret);
             if endpoint.is_none() {
@@ -115,6 +126,7 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
                         key.user.clone(),
                         key.label.clone(),
                         match key.key_prefix.as_str() {
+                            _ if !key.document.is_empty() => "what its policy allows".to_owned(),
                             "" => scope(&common(key)),
                             prefix => format!("{}, below {}", scope(&common(key)), format::printable(prefix)),
                         },
@@ -190,6 +202,7 @@ fn json_of(key: &v1::S3KeyInfo) -> Value {
     let mut json = key_json(&common(key));
     json["access_key"] = json!(key.access_key);
     json["prefix"] = json!(Some(&key.key_prefix).filter(|prefix| !prefix.is_empty()));
+    json["policy"] = json!(Some(&key.document).filter(|document| !document.is_empty()));
     json
 }
 

@@ -26,6 +26,9 @@ enum UserCommand {
         name: String,
         #[arg(long, value_enum, default_value_t = Role::User)]
         role: Role,
+        /// The user owns no bucket, and creates one only where a policy allows it
+        #[arg(long)]
+        managed: bool,
         /// The file for the key, which must not exist yet [default: NAME.key]
         #[arg(long, value_name = "FILE")]
         key_file: Option<PathBuf>,
@@ -36,13 +39,17 @@ enum UserCommand {
     Uninvite { name: String },
     /// List users
     Ls,
-    /// Show a user with groups and API keys
+    /// Show a user with groups, policies and API keys
     Show { name: String },
-    /// Change the role of a user
+    /// Change the role of a user, or whether the user is managed
     Set {
         name: String,
-        #[arg(long, value_enum)]
-        role: Role,
+        #[arg(long, value_enum, required_unless_present = "managed")]
+        role: Option<Role>,
+        /// A managed user owns no bucket, and creates one only where a policy allows it
+        #[arg(long, value_name = "on|off", value_parser = clap::builder::BoolishValueParser::new())]
+        #[arg(hide_possible_values = true)]
+        managed: Option<bool>,
     },
     /// Lock a user out at once. Files, buckets and keys stay
     Disable { name: String },
@@ -105,9 +112,13 @@ impl From<Role> for v1::Role {
 pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     match args.command {
-        UserCommand::Add { name, role, key_file } => {
+        UserCommand::Add { name, role, managed, key_file } => {
             let file = KeyFile::create(key_file.unwrap_or_else(|| PathBuf::from(format!("{name}.key"))))?;
-            let user = client.create_principal(&name, role.into()).await?;
+            let mut user = client.create_principal(&name, role.into()).await?;
+            if managed {
+                manage_new_user(&client, &name, context).await?;
+                user.managed = true;
+            }
             let path = file.write(&user.api_key)?;
             let mut value = user_json(&user);
             value["key_file"] = json!(path);
@@ -126,17 +137,27 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
             context.output.result(&value, || {
                 let row = |user: &v1::PrincipalInfo| {
                     let size = user.usage.as_ref().map_or_else(|| "-".to_owned(), quota::size);
-                    let (role, state) = (role(user).to_owned(), state(user).to_owned());
-                    [user.name.clone(), role, state, size, user.groups.join(", ")]
+                    let (role, state) = (role_text(user), state(user).to_owned());
+                    [user.name.clone(), role, state, size, user.groups.join(", "), user.policies.join(", ")]
                 };
-                let header = ["NAME", "ROLE", "STATE", "SIZE", "GROUPS"];
-                table::table(header, &["GROUPS", "SIZE"], users.iter().map(row))
+                let header = ["NAME", "ROLE", "STATE", "SIZE", "GROUPS", "POLICIES"];
+                table::table(header, &["POLICIES", "GROUPS", "SIZE"], users.iter().map(row))
             })
         }
         UserCommand::Show { name } => show(&client, &client.principal(&name).await?, context).await,
-        UserCommand::Set { name, role } => {
+        UserCommand::Set { name, role, managed } => {
             let links = LinkScope::Makers(vec![name.clone()]).watch(&client).await;
-            let user = client.set_principal(&name, Some(role.into()), None).await?;
+            // No administrator is managed, so the order depends on the direction.
+            let mut user = v1::PrincipalInfo::default();
+            if managed == Some(false) {
+                user = client.set_managed_user(&name, false, None).await?;
+            }
+            if let Some(role) = role {
+                user = client.set_principal(&name, Some(role.into()), None).await?;
+            }
+            if managed == Some(true) {
+                user = client.set_managed_user(&name, true, None).await?;
+            }
             links.name_ended(&client, context.output).await;
             show(&client, &user, context).await
         }
@@ -180,6 +201,17 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
     }
 }
 
+/// If that fails the user goes again, so that the command can be repeated. Nobody has seen the user's key yet.
+async fn manage_new_user(client: &Client, name: &str, context: &Context) -> Result<(), CliError> {
+    let Err(error) = client.set_managed_user(name, true, None).await else { return Ok(()) };
+    if client.remove_principal(name).await.is_err() {
+        context
+            .output
+            .warning(format!("{name} exists, and its API key is lost: run `dfsctl user rm {name}`"));
+    }
+    Err(error.into())
+}
+
 async fn whoami(client: &Client, context: &Context) -> Result<(), CliError> {
     let user = client.who_am_i().await?;
     let expires =
@@ -198,7 +230,7 @@ async fn whoami(client: &Client, context: &Context) -> Result<(), CliError> {
         let end = expires.map_or_else(String::new, |time| format!(", until {time}"));
         table::fields([
             ["name".to_owned(), user.name.clone()],
-            ["role".to_owned(), role(&user).to_owned()],
+            ["role".to_owned(), role_text(&user)],
             ["groups".to_owned(), known(user.groups.join(", "))],
             ["by".to_owned(), format!("{kind}{label}{end}")],
             ["id".to_owned(), format::id(&user.principal_id)],
@@ -246,9 +278,10 @@ async fn show(client: &Client, user: &v1::PrincipalInfo, context: &Context) -> R
             keys.map_or_else(|| "-".to_owned(), |keys| format!("{}, see dfsctl apikey ls", keys.len()));
         let mut rows = vec![
             ["name".to_owned(), user.name.clone()],
-            ["role".to_owned(), role(user).to_owned()],
+            ["role".to_owned(), role_text(user)],
             ["state".to_owned(), state(user).to_owned()],
             ["groups".to_owned(), known(user.groups.join(", "))],
+            ["policies".to_owned(), known(user.policies.join(", "))],
             ["api keys".to_owned(), keys],
             ["created".to_owned(), format::time(user.created_unix_ms)],
             ["id".to_owned(), format::id(&user.principal_id)],
@@ -272,6 +305,10 @@ fn role(user: &v1::PrincipalInfo) -> &'static str {
     }
 }
 
+fn role_text(user: &v1::PrincipalInfo) -> String {
+    format!("{}{}", role(user), if user.managed { " (managed)" } else { "" })
+}
+
 fn state(user: &v1::PrincipalInfo) -> &'static str {
     if user.disabled { "disabled" } else { "active" }
 }
@@ -284,7 +321,9 @@ fn user_json(user: &v1::PrincipalInfo) -> Value {
         "name": user.name,
         "role": role(user),
         "disabled": user.disabled,
+        "managed": user.managed,
         "groups": user.groups,
+        "policies": user.policies,
         "identity": identity,
         "created_at": format::time(user.created_unix_ms),
         "usage": user.usage.as_ref().map(quota::usage_json),
@@ -344,8 +383,10 @@ pub(crate) async fn run_group(args: GroupArgs, context: &Context) -> Result<(), 
                 "groups": groups.iter().map(|(group, users)| group_json(group, users)).collect::<Vec<_>>()
             });
             context.output.result(&value, || {
-                let rows = groups.iter().map(|(group, users)| [group.name.clone(), users.join(", ")]);
-                table::table(["NAME", "USERS"], &[], rows)
+                let rows = groups
+                    .iter()
+                    .map(|(group, users)| [group.name.clone(), users.join(", "), group.policies.join(", ")]);
+                table::table(["NAME", "USERS", "POLICIES"], &[], rows)
             })
         }
         GroupCommand::Join { group, users } => change(&client, &group, &users, true, context).await,
@@ -386,6 +427,7 @@ fn group_json(group: &v1::PrincipalInfo, users: &[String]) -> Value {
         "principal_id": format::id(&group.principal_id),
         "name": group.name,
         "users": users,
+        "policies": group.policies,
         "created_at": format::time(group.created_unix_ms),
     })
 }

@@ -51,6 +51,8 @@ async function expectStatus(statuses, ...call) {
 const [bucket, path, user] = ["vault", "/vault/secret.svg", (await api(admin, "WhoAmI", {})).name];
 await api(admin, "CreateBucket", { name: bucket });
 await api(admin, "CreateGroup", { name: "staff" });
+const document = JSON.stringify({ Statement: [] });
+await api(admin, "PutIamPolicy", { name: "rules", document });
 await store(admin, path, SVG);
 const terms = { path, lifetimeMs: 0, password: "", maxUses: 0 };
 await api(admin, "NewLink", terms);
@@ -61,6 +63,7 @@ const { credentialId } = await api(admin, "WhoAmI", {});
 /** For each method a request that Eve must be refused. Null: every user may call it. */
 const METHODS = {
   AbortUpload: { uploadId },
+  AttachIamPolicy: { name: "rules", with: "eve", attached: true },
   BeginUpload: { path, contentType: "" },
   BrowseAsOf: { path: "/vault/", asOfUnixMs: 1 },
   ClusterStatus: null,
@@ -70,17 +73,21 @@ const METHODS = {
   CreateGroup: { name: "own" },
   CreatePrincipal: { name: "own", role: "ROLE_ADMIN" },
   CreateS3Key: { user },
+  CreateS3KeyWithPolicy: { user, document },
   Delete: { file: { path } },
   DeleteBucket: { name: bucket },
+  DeleteIamPolicy: { name: "rules" },
   DrainNode: { nodeId: "n1" },
   EndFolderLink: { linkId },
   EndFolderLinks: { path: "/vault/" },
+  ExplainAccess: { path },
   FindCid: { path },
   FindNames: { bucket, text: "secret" },
   FinishUpload: { uploadId, ifVersion: "0", digests: uploadId },
   GetBalance: null,
   GetBucket: { name: bucket },
   GetFolderMove: { bucket: "vault", moveId: "1" },
+  GetIamPolicy: { name: "rules" },
   InviteUser: { user, reset: true },
   List: { bucket },
   ListApiKeys: { user },
@@ -90,6 +97,7 @@ const METHODS = {
   ListFolderLinks: { path: "/vault/", withFiles: true },
   ListChanges: { bucket },
   ListDeletions: { path: "/vault/" },
+  ListIamPolicies: {},
   ListLinks: { user },
   ListMembers: null,
   ListMultiparts: { bucket },
@@ -107,6 +115,7 @@ const METHODS = {
   PublishPath: { path },
   PurgeDeleted: { path, version: "1" },
   PurgeTrash: { path: "/vault/", position: "0" },
+  PutIamPolicy: { name: "rules", document },
   ReadAudit: {},
   RemoveLink: { linkId },
   RemovePrincipal: { name: "staff" },
@@ -117,6 +126,7 @@ const METHODS = {
   RevokeApiKey: { credentialId },
   SetBalance: { paused: true },
   SetBucket: { name: bucket, keepMs: "0" },
+  SetManagedUser: { user: "eve", managed: false },
   SetMembership: { group: "staff", user: "eve", member: true },
   SetPassword: { user, password: PASSWORD },
   SetPrincipal: { name: "eve", role: "ROLE_ADMIN" },

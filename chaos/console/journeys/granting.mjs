@@ -38,7 +38,8 @@ const CA = `${dirname(process.env.DFSCTL_CONFIG)}/ca.pem`;
 const status = (url, ...more) =>
   execFileSync("curl", ["-sS", "-o", "/dev/null", "-w", "%{http_code}", "--cacert", CA, ...more, url]).toString();
 const dialog = (page) => page.getByRole("dialog");
-const item = (scope, text) => scope.getByRole("listitem").filter({ hasText: text });
+/** The report names the same people again. */
+const item = (scope, text) => scope.locator("ul:not([aria-label='Who has access']) > li").filter({ hasText: text });
 const markOf = (page, name, label) => row(page, name).getByRole("img", { name: label, exact: true });
 const grants = async () =>
   (await api(ann, "ListFolderGrants", { path: "/team/" })).grants.map(({ path, name, actions }) => [

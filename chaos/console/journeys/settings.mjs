@@ -1,4 +1,4 @@
-// The settings of a bucket, invitations, passwords, keys and the audit log.
+// The settings of a bucket, invitations, passwords, keys, the audit log and IAM policies.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import {
@@ -10,6 +10,7 @@ import {
   dfsctl,
   gone,
   journey,
+  json,
   link,
   logIn,
   menuItem,
@@ -422,5 +423,72 @@ await journey({
     await sees(admin, "Missing: records 7 to 9");
     await sees(admin, "Not verified");
     await checkBoth(admin, "verification");
+  },
+
+  async "a managed user gets a policy, and the bucket's owner sees why it has access"() {
+    const allow = { Effect: "Allow", Action: ["s3:GetObject", "admin:*"], Resource: "arn:aws:s3:::team/reports/*" };
+    const policy = { Name: "reports", Owner: { label: "ann" }, Document: JSON.stringify({ Statement: [allow] }) };
+    const act = async (label) => {
+      await button(admin, "Actions for the policy reports").click();
+      await menuItem(admin, label).click();
+    };
+    await visit(admin, "users");
+    await admin.reload();
+    await button(admin, "New service account").click();
+    await dialog(admin).getByLabel("Managed").check();
+    await submit(admin, "Create", { Name: "exporter" });
+    await sees(dialog(admin), "exporter was created");
+    assert((await json("user", "show", "exporter")).managed);
+    await submit(admin, "Close");
+    await button(admin, "New policy").click();
+    await checkBoth(admin, "new-policy");
+    await submit(admin, "Save", policy);
+    await sees(dialog(admin), "have no effect");
+    await submit(admin, "Close");
+    await button(admin, "New policy").click();
+    await submit(admin, "Save", policy);
+    await sees(dialog(admin), "a policy of this name exists");
+    await submit(admin, "Cancel");
+    await act("Users and groups");
+    await pick(admin, "Users and groups", "exp", "exporter");
+    await save(admin);
+    await sees(row(region(admin, "Users"), "exporter"), "Policies: reports");
+    await checkBoth(admin, "policies");
+    await act("Edit");
+    await submit(admin, "Save", { Document: JSON.stringify({ Statement: [{ ...allow, Action: "s3:GetObject" }] }) });
+    await agree(admin, "changes the rights of exporter");
+    await gone(dialog(admin));
+    await act("Remove");
+    await submit(admin, "Remove");
+    await sees(dialog(admin), "detach it first");
+    await submit(admin, "Cancel");
+
+    await visit(admin, "settings/team/");
+    await link(admin.getByRole("navigation", { name: "Bucket settings" }), "Access").click();
+    const listed = admin.getByRole("list", { name: "Who has access" }).getByRole("listitem");
+    await sees(listed.filter({ hasText: "exporter" }), "Allow in statement 1 of policy reports");
+    const { entries } = await json("access", "dfs://team/");
+    const texts = await listed.allTextContents();
+    assert.equal(texts.length, entries.length);
+    for (const [index, { reasons }] of entries.entries())
+      for (const { summary } of reasons) assert(texts[index].includes(summary), `${texts[index]} lacks ${summary}`);
+    await checkBoth(admin, "who-has-access");
+  },
+
+  async "an S3 key is limited by a policy"() {
+    const policy = JSON.stringify({ Statement: [{ Effect: "Allow", Action: "s3:GetObject", Resource: "*" }] });
+    await visit(bob, "keys");
+    await button(bob, "New S3 key").click();
+    const values = { Label: "viewer", Policy: policy, "Your current": PASSWORD };
+    await submit(bob, "Create", { ...values, Access: { label: "Can write" } });
+    await sees(dialog(bob), "name them in the policy");
+    await submit(bob, "Create", { Access: { label: "All rights of the user" } });
+    await sees(dialog(bob), "Key created");
+    await submit(bob, "Close");
+    await sees(row(bob, "viewer"), "Limited by a policy");
+    await checkBoth(bob, "key-policy");
+    await button(row(bob, "viewer"), "Policy").click();
+    assert.equal(await dialog(bob).getByLabel("Document").inputValue(), policy);
+    await submit(bob, "Close");
   },
 });

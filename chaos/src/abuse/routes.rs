@@ -39,6 +39,7 @@ const UNKNOWN: &[u16] = &[401];
 type Route = (&'static str, &'static str, &'static str, &'static [Who]);
 
 const ROUTES: &[Route] = &[
+    ("GET /access", "/access?path=/photos/", "", OWNERS),
     ("GET /buckets", "/buckets", "", KNOWN),
     ("POST /buckets", "/buckets", r#"{"name":"<new>"}"#, USERS),
     ("GET /buckets/{name}", "/buckets/photos", "", READERS),
@@ -93,6 +94,19 @@ const ROUTES: &[Route] = &[
     ("GET /metrics", "/metrics", "", WHOLE),
     ("GET /nodes", "/nodes", "", WHOLE),
     ("GET /nodes/{id}", "/nodes/n1", "", WHOLE),
+    ("GET /policies", "/policies", "", ADMIN),
+    ("GET /policies/{name}", "/policies/<policy>", "", ADMIN),
+    ("PUT /policies/{name}", "/policies/<new>", r#"{"document":"{\"Statement\":[]}"}"#, ADMIN),
+    ("DELETE /policies/{name}", "/policies/<policy>", "", ADMIN),
+    (
+        "PUT /policies/{name}/attachments",
+        "/policies/<policy>/attachments",
+        r#"{"with":"<user>","attached":true}"#,
+        ADMIN,
+    ),
+    ("GET /s3_keys", "/s3_keys?user=ann", "", OWNERS),
+    ("POST /s3_keys", "/s3_keys", r#"{"user":"ann","label":"<new>","policy":"{\"Statement\":[]}"}"#, OWNERS),
+    ("DELETE /s3_keys/{id}", "/s3_keys/<s3key>", "", OWNERS),
     ("GET /stat", "/stat?path=/photos/large", "", READERS),
     ("POST /upload_links", "/upload_links", r#"{"path":"<folder>","max_bytes":1,"max_files":1}"#, OWNERS),
     ("GET /uploads/{id}", "/uploads/<upload>", "", OWNERS),

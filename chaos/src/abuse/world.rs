@@ -242,9 +242,15 @@ impl<'a> World<'a> {
                 (Who::Ann, "POST /init_upload", body, "upload_id")
             }
             "bucket" => (Who::Ann, "POST /buckets", json!({"name": name}), "name"),
-            "key" => {
-                let made = self.done(Who::Ann, &Ask::json("POST /keys", &json!({"label": name}))).await?;
+            "key" | "s3key" => {
+                let line = if thing == "key" { "POST /keys" } else { "POST /s3_keys" };
+                let made = self.done(Who::Ann, &Ask::json(line, &json!({"label": name}))).await?;
                 return text(&made["key"], "key_id");
+            }
+            "policy" => {
+                let body = json!({"document": r#"{"Statement":[]}"#});
+                self.done(Who::Admin, &Ask::json(&format!("PUT /policies/{name}"), &body)).await?;
+                return Ok(name);
             }
             "link" => {
                 let body = json!({"path": "/photos/large"});
@@ -388,6 +394,8 @@ impl<'a> World<'a> {
             "/users",
             "/keys?user=ann",
             "/keys?user=eve",
+            "/s3_keys?user=ann",
+            "/policies",
             "/links?user=ann",
             "/links?user=eve",
         ];

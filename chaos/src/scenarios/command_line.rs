@@ -113,6 +113,13 @@ const SHOWN: &[(&str, &str)] = &[
     ("share grants", "share grants dfs://photos"),
     ("share revoke", "share revoke dfs://photos/tree/ editors"),
     ("bucket policy", "bucket policy photos"),
+    ("policy put", "policy put nothing @/policy.json"),
+    ("policy attach", "policy attach nothing editors"),
+    ("policy show", "policy show nothing"),
+    ("policy ls", "policy ls"),
+    ("access", "access dfs://photos/"),
+    ("policy detach", "policy detach nothing editors"),
+    ("policy rm", "policy rm nothing"),
     ("group leave", "group leave editors ann"),
     ("group rm", "group rm editors"),
     ("apikey create", "apikey create ci --bucket photos --read --expires 1d --key-file @/ci.key"),
@@ -337,6 +344,7 @@ fn shapes(cluster: &Cluster, dfsctl: &impl Fn(&str) -> Command) -> Result<()> {
         std::fs::write(folder.join("tree").join(name), name)?;
     }
     std::fs::write(folder.join("password"), "correct horse battery")?;
+    std::fs::write(folder.join("policy.json"), r#"{"Statement": []}"#)?;
     // What S3 tools leave behind when they are interrupted.
     tokio::runtime::Runtime::new()?.block_on(async {
         let client = Client::connect(cluster.config()?).await?;

@@ -207,6 +207,7 @@ fn values(cluster: &Cluster, kept: &[u8]) -> Result<Value> {
             "* /files prefix": "walk-prefix",
             "* /files delimiter": "walk-delimiter",
             "get /folders/grants path": "walk-prefix",
+            "* /access path": "walk-prefix",
             "* /stat path": "walk-path",
             "* /buckets/{name} name": "walk-bucket",
             "delete /buckets/{name} name": "walk-bucket-to-delete",

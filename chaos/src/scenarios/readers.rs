@@ -63,6 +63,16 @@ pub const PUBLISHED: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const POLICY_GUIDE: Scenario = Scenario {
+    name: "policy-guide",
+    about: "The guide to IAM policies runs as printed, and its promises hold for dfsctl, REST and S3. dfsctl access names each \
+            way to a file.",
+    run: |_| run("policy_guide.py", |command| command),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 /// The script starts its own cluster. Its namespaces end all servers and mounts with it.
 fn run(script: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
     let interpreter = python::for_mounts(true)?;

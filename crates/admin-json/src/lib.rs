@@ -6,6 +6,7 @@ mod cluster;
 mod dialect;
 mod files;
 mod health;
+mod policies;
 mod servers;
 mod shares;
 mod usage;
@@ -18,6 +19,7 @@ pub use cluster::{
 pub use dialect::Dialect;
 pub use files::{Chunk, ChunkCopies, ChunkLocation, Chunks, File, Lock};
 pub use health::{EndedFinding, FailuresSurvived, Finding, RemedyStep};
+pub use policies::{AccessEntry, AccessReason, IamPolicy};
 pub use servers::{Gateway, Member, Node, member_role, node_state};
 pub use shares::{Access, FolderGrant, Link, LinkPolicy, Permission};
 pub use usage::Usage;

@@ -10,6 +10,17 @@ import { ADMIN_WARNING, namesIn, ROLES } from "./principals.js";
 import { reviewDialog } from "./review.js";
 import { showApiKey } from "./secrets.js";
 
+/** @param {boolean} defaultChecked */
+const managedField = (defaultChecked) =>
+  checkbox("Managed", "managed", { defaultChecked }, "Owns no bucket, and creates one only where a policy allows it.");
+
+/** If that fails the user goes again, so that the form can be sent once more. @param {string} name */
+const manageNewUser = (name) =>
+  call("SetManagedUser", { user: name, managed: true }).catch(async (error) => {
+    await call("RemovePrincipal", { name });
+    throw error;
+  });
+
 export const addServiceAccount = () =>
   reviewDialog("New service account", {
     action: "Create",
@@ -17,11 +28,13 @@ export const addServiceAccount = () =>
       html`<p class="muted">A user for a program. It gets an API key, and no password.</p>`,
       field("Name", "name", { required: true }),
       select("Role", "role", ROLES),
+      managedField(false),
     ],
     review: ({ role }) => [role === "ROLE_ADMIN" && ADMIN_WARNING],
-    async submit({ name, role }) {
+    async submit({ name, role, managed }) {
       const request = { name: name.trim().toLowerCase(), role: /** @type {dfs.Role} */ (role) };
       const user = await call("CreatePrincipal", request);
+      if (managed) await manageNewUser(user.name);
       const forS3 = html`
         <p>
           This key is for dfsctl, the SDK and REST. S3 tools need an S3 key, which you create
@@ -50,12 +63,13 @@ async function setMemberships(before, after, pair) {
 }
 
 /** @param {dfs.PrincipalInfo} user @param {dfs.PrincipalInfo[]} all */
-export const editUser = ({ name, role, disabled, groups }, all) =>
+export const editUser = ({ name, role, disabled, managed, groups }, all) =>
   reviewDialog(`Edit ${name}`, {
     action: "Save",
     fields: [
       select("Role", "role", ROLES, role),
       namesField("Groups", "groups", { choices: namesIn(all, true), chosen: groups, placeholder: "Add a group" }),
+      managedField(managed),
       checkbox("Disabled", "disabled", { defaultChecked: disabled }, "The user's logins, keys and links do not work."),
     ],
     review: (values) => [
@@ -72,7 +86,10 @@ export const editUser = ({ name, role, disabled, groups }, all) =>
       // A lock-out must not wait for a mistyped group, and one's own rights must last for the groups.
       const setRights = () =>
         (change.role || change.disabled !== undefined) && call("SetPrincipal", { name, ...change });
+      // No administrator is managed, so the order depends on the direction.
+      if (managed && !values.managed) await call("SetManagedUser", { user: name, managed: false });
       if (!isSelf(name)) await setRights();
+      if (!managed && values.managed) await call("SetManagedUser", { user: name, managed: true });
       await setMemberships(groups, namesOf(values, "groups"), (group) => ({ group, user: name }));
       if (isSelf(name)) await setRights();
     },

@@ -7,9 +7,9 @@ import { useLoad } from "../lib/state.js";
 import { providerButtons } from "../login.js";
 import { accessHint, accessName, accessSelect } from "../sharing/access.js";
 import { field, select } from "../ui/forms.js";
-import { formDialog } from "../ui/overlays.js";
+import { formDialog, openDialog } from "../ui/overlays.js";
 import { badge, button, card, emptyState, pageHeader, table, userText, whenLoaded } from "../ui/widgets.js";
-import { namesField, namesOf } from "./fields.js";
+import { namesField, namesOf, textArea } from "./fields.js";
 import { settings, symbol } from "./parts.js";
 import { changePassword, isSelf, passwordProof } from "./password.js";
 import { allPrincipals, roleName } from "./principals.js";
@@ -42,6 +42,8 @@ function ExpiryField({ user }) {
   ];
 }
 
+const POLICY_HINT = "JSON, in place of access and buckets. The key may do only what both it and the user allow.";
+
 /** @param {string} user @param {"S3" | "API"} kind */
 function createKey(user, kind) {
   formDialog(`New ${kind} key`, {
@@ -51,20 +53,19 @@ function createKey(user, kind) {
       accessSelect([0, "All rights of the user"]),
       accessHint(),
       h(BucketsField, null),
+      kind === "S3" && textArea("Policy (optional)", "policy", "", {}, POLICY_HINT),
       h(ExpiryField, { user }),
       account.value?.byLogin && passwordProof(user),
     ],
     async submit(values) {
-      const terms = {
-        user,
-        label: values.label,
-        buckets: namesOf(values, "buckets"),
-        current: values.current,
-        actions: Number(values.actions),
-        lifetimeMs: String(Number(values.days) * DAY_MS),
-      };
-      if (kind === "API") showApiKey("Key created", (await call("CreateApiKey", terms)).apiKey);
-      else showS3Key(await call("CreateS3Key", terms));
+      const { label, current, policy } = values;
+      const terms = { user, label, current, lifetimeMs: String(Number(values.days) * DAY_MS) };
+      const limits = { buckets: namesOf(values, "buckets"), actions: Number(values.actions) };
+      if (kind === "API") showApiKey("Key created", (await call("CreateApiKey", { ...terms, ...limits })).apiKey);
+      else if (!policy.trim()) showS3Key(await call("CreateS3Key", { ...terms, ...limits }));
+      else if (limits.actions || limits.buckets.length)
+        throw new Error("a key with a policy has no access level or buckets of its own: name them in the policy");
+      else showS3Key(await call("CreateS3KeyWithPolicy", { ...terms, document: policy }));
     },
   });
 }
@@ -80,6 +81,7 @@ const revoke = ({ credentialId, label }) =>
 
 /** @param {Key} key */
 function scope(key) {
+  if ("document" in key && key.document) return "Limited by a policy";
   const buckets = key.buckets.length > 0 && `Only ${key.buckets.join(", ")}`;
   const limits = [accessName(key.actions), buckets, "keyPrefix" in key && shown(key.keyPrefix)];
   return limits.filter(Boolean).join(" · ") || (key.restricted ? "Files only" : "All rights");
@@ -89,6 +91,13 @@ function scope(key) {
 function expiry({ expiresUnixMs }) {
   if (!Number(expiresUnixMs)) return "Never expires";
   return Number(expiresUnixMs) < Date.now() ? badge("Expired", "warn") : `Expires ${date(expiresUnixMs)}`;
+}
+
+/** @param {Key} key */
+function policyButton(key) {
+  if (!("document" in key && key.document)) return null;
+  const document = textArea("Document", "", key.document, { readonly: true, rows: 14 });
+  return button("Policy", () => openDialog(`Policy of ${key.label || "this key"}`, document, { wide: true }));
 }
 
 /** @param {Key} key */
@@ -112,7 +121,7 @@ const keysCard = (user, kind, loaded) =>
       keys.length
         ? table(keys, (key) => key.credentialId, [
             ["Key", keyItem, "grow"],
-            ["Actions", (key) => button("Revoke", () => revoke(key)), "actions"],
+            ["Actions", (key) => [policyButton(key), " ", button("Revoke", () => revoke(key))], "actions"],
           ])
         : emptyState("key", "No keys yet", `${PURPOSES[kind]} Give each its own key, so that you can revoke it alone.`),
     ),

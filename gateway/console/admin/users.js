@@ -12,6 +12,7 @@ import { addPerson, invite, revokeInvitation } from "./invitations.js";
 import { linkPolicyCard } from "./link-policy.js";
 import { symbol } from "./parts.js";
 import { changePassword, isSelf } from "./password.js";
+import { Policies } from "./policies.js";
 import { allPrincipals, roleName } from "./principals.js";
 import { editQuota, usageMeter } from "./quota.js";
 
@@ -26,6 +27,10 @@ function loginState({ disabled, oidcIssuer, invitation, hasPassword }) {
   return html`<span title="Until ${date(invitation.expiresUnixMs)}">${badge(text, "info")}</span>`;
 }
 
+/** @param {dfs.PrincipalInfo} principal */
+const policyNames = ({ policies }) =>
+  policies.length > 0 && html`<small>${userText(`Policies: ${policies.join(", ")}`)}</small>`;
+
 /** @param {dfs.PrincipalInfo} user */
 const identity = (user) => html`
   <div class="admin-item">
@@ -33,17 +38,20 @@ const identity = (user) => html`
     <div>
       <div class="admin-words">
         <strong>${userText(user.name)}</strong>${isSelf(user.name) && badge("You", "info")}${loginState(user)}
+        ${user.managed && badge("Managed")}
       </div>
+      ${policyNames(user)}
       <small class="admin-narrow">${[roleName(user.role), bytes(user.usage?.stored?.bytes ?? 0), ...user.groups].join(" · ")}</small>
     </div>
   </div>`;
 
-/** @param {string} name @param {string[]} members */
-function groupIdentity(name, members) {
+/** @param {dfs.PrincipalInfo} group @param {string[]} members */
+function groupIdentity(group, members) {
   const named = members.slice(0, MAX_MEMBERS_NAMED).join(", ") + (members.length > MAX_MEMBERS_NAMED ? ", …" : "");
   return html`
     <div class="admin-item">
-      ${symbol("users", "info")}<div><strong>${userText(name)}</strong><small>${userText(named)}</small></div>
+      ${symbol("users", "info")}
+      <div><strong>${userText(group.name)}</strong><small>${userText(named)}</small>${policyNames(group)}</div>
     </div>`;
 }
 
@@ -88,7 +96,7 @@ const groupMenu = (group, all) =>
 const groupTable = (groups, all) =>
   groups.length
     ? table(groups, ({ name }) => name, [
-        ["Name", ({ name }) => groupIdentity(name, membersOf(name, all)), "grow"],
+        ["Name", (group) => groupIdentity(group, membersOf(group.name, all)), "grow"],
         ["Members", ({ name }) => plural(membersOf(name, all).length, "member"), "number"],
         ["Actions", (group) => groupMenu(group, all), "actions"],
       ])
@@ -119,7 +127,8 @@ export function Users({ query: { q = "" } }) {
     ),
     whenLoaded(
       useLoad(allPrincipals, []),
-      (all) => html`<div class="admin-table stack">${section(all, false)}${section(all, true)}</div>`,
+      (all) =>
+        html`<div class="admin-table stack">${section(all, false)}${section(all, true)}<${Policies} all=${all} /></div>`,
     ),
     status && linkPolicyCard("", status.linkPolicy),
   ];

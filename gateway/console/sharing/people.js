@@ -13,6 +13,7 @@ import { button, iconButton, notice, userText, whenLoaded } from "../ui/widgets.
 import { covers } from "./exposure.js";
 import { granteeSymbol, isBucket, keepFocus, titledList } from "./items.js";
 import { keepFolder } from "./keep-folder.js";
+import { AccessReport } from "./report.js";
 import { ALL_USERS, EVERYONE, granteeIcon, granteeName, roleEffect, roleName, rolesFor } from "./roles.js";
 
 /** @import { Item } from "./items.js" */
@@ -200,19 +201,12 @@ export function People({ path, open }) {
   return whenLoaded(useLoad(load, [name]), ({ bucket, grants }) => {
     if (!bucket.usage)
       return html`<p class="muted">Ask ${userText(bucket.ownerName)}, who owns ${name}, to add people.</p>`;
-    const owner = {
-      key: "",
-      symbol: granteeSymbol({ name: bucket.ownerName, group: false }),
-      title: userText(bucket.ownerName),
-      controls: html`<span class="muted">Owner</span>`,
-    };
     /** @param {(grant: Grant) => boolean} isWanted */
     const items = (isWanted) => grants.filter(isWanted).map((grant) => personItem(grant, path, open));
     return [
       bucket.public && notice("warn", "This bucket is public: it can be used without logging in."),
       path.endsWith("/") ? html`<${AddPerson} path=${path} />` : fileNote(path, open),
-      titledList("Who has access", [
-        owner,
+      titledList("Shared with", [
         ...items((grant) => grant.path === path),
         ...items((grant) => grant.path !== path && covers(grant.path, path)),
       ]),
@@ -220,7 +214,7 @@ export function People({ path, open }) {
         "Shared folders inside",
         items((grant) => grant.path !== path && covers(path, grant.path)),
       ),
-      html`<small>Administrators have access too. S3 policies and ACLs are not listed.</small>`,
+      html`<${AccessReport} path=${path} />`,
     ];
   });
 }

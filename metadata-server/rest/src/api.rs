@@ -14,8 +14,8 @@ use utoipa_axum::routes;
 
 use super::problems::{ChunkNeed, ProblemDocument};
 use super::{
-    Rest, buckets, changes, cluster, docs, files, folders, guard, links, login, quotas, sharing, uploads,
-    users, workers,
+    Rest, buckets, changes, cluster, docs, files, folders, guard, links, login, policies, quotas, s3_keys,
+    sharing, uploads, users, workers,
 };
 
 const INTRODUCTION: &str = "\
@@ -32,7 +32,8 @@ const TAGS: &[(&str, &str)] = &[
     ("chunks", "Where chunks are."),
     ("links", "Share links, for people without an account."),
     ("login", "Sessions for people, and their passwords."),
-    ("users", "Users, groups, and their API keys."),
+    ("users", "Users, groups, and their API keys and S3 keys."),
+    ("policies", "IAM policies, and who has access to a path."),
     ("cluster", "Nodes, metadata servers, and who the caller is."),
     ("server", "This one server. No call is passed on."),
 ];
@@ -97,6 +98,12 @@ pub(super) fn parts() -> Parts {
         .routes(routes!(users::set_member))
         .routes(routes!(users::list_keys, users::create_key))
         .routes(routes!(users::revoke_key))
+        .routes(routes!(s3_keys::list_s3_keys, s3_keys::create_s3_key))
+        .routes(routes!(s3_keys::revoke_s3_key))
+        .routes(routes!(policies::list_policies))
+        .routes(routes!(policies::get_policy, policies::put_policy, policies::remove_policy))
+        .routes(routes!(policies::set_attachment))
+        .routes(routes!(policies::explain_access))
         .routes(routes!(users::share_bucket))
         .routes(routes!(links::list_links, links::create_link))
         .routes(routes!(links::remove_link))

@@ -86,6 +86,7 @@ pub async fn set_bucket(
         object_lock: None,
         publish: None,
         compression: wanted.compression.map(|codec| v1::Compression::from(codec).into()),
+        bucket_key: None,
     };
     Ok(Json(Bucket::new(&asked.call(request).await?, Dialect::Rest)))
 }

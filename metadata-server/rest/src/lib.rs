@@ -6,7 +6,8 @@
 //! - [`guard`]: checks that every request passes before a handler sees it.
 //! - [`shapes`]: the JSON. [`problems`]: which errors each route can answer. [`asked`]: what a handler takes from a
 //!   request; [`input`]: query strings and bodies. [`conditional`]: etags.
-//! - `files`, `uploads`, `buckets`, `links`, `sharing`, `users`, `quotas`, `login`, `cluster`: the handlers, by area.
+//! - `files`, `uploads`, `buckets`, `links`, `sharing`, `users`, `policies`, `s3_keys`, `quotas`, `login`, `cluster`: the
+//!   handlers, by area.
 
 mod api;
 mod asked;
@@ -23,8 +24,10 @@ mod input;
 mod links;
 mod login;
 pub mod openapi_markdown;
+mod policies;
 mod problems;
 mod quotas;
+mod s3_keys;
 mod shapes;
 mod sharing;
 mod uploads;

@@ -136,6 +136,11 @@ sets! {
     OfUserRemove: false, CHANGES, [InvalidName, PrincipalNotFound, FailedPrecondition];
     OfKeyLook: false, &[], [PrincipalNotFound];
     OfKeyCreate: true, CHANGES, [InvalidName, PrincipalNotFound, BucketNotFound, AlreadyExists, NotFound, FailedPrecondition];
+    OfS3KeyCreate: true, CHANGES, [InvalidName, PrincipalNotFound, BucketNotFound, AlreadyExists, NotFound, FailedPrecondition,
+        Unimplemented];
+    OfPolicyLook: false, &[], [InvalidName, NotFound, FailedPrecondition, Unimplemented];
+    OfPolicyChange: true, CHANGES, [InvalidName, NotFound, PrincipalNotFound, FailedPrecondition, Unimplemented];
+    OfPolicyRemove: false, CHANGES, [InvalidName, NotFound, FailedPrecondition, Unimplemented];
     OfKeyRevoke: false, CHANGES, [NotFound, FailedPrecondition];
     OfLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded];
     OfUploadLinkCreate: true, CHANGES, [InvalidName, BucketNotFound, NotFound, AlreadyExists, FailedPrecondition, QuotaExceeded,

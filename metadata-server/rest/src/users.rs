@@ -70,7 +70,23 @@ pub async fn create_user(
         name: wanted.name,
         role: wanted.role.map_or(v1::Role::User, v1::Role::from).into(),
     };
-    Ok((StatusCode::CREATED, secret(asked.call(request).await?.into())))
+    let mut user = asked.call(request).await?;
+    if wanted.managed == Some(true) {
+        if let Err(error) = set_managed(&asked, &user.name, true).await {
+            // So the request can be repeated. A user who stays does no harm, because nobody has seen the API key.
+            let _ = asked
+                .call(v1::RemovePrincipalRequest { mutation: asked.new_mutation(), name: user.name })
+                .await;
+            return Err(error.into());
+        }
+        user.managed = true;
+    }
+    Ok((StatusCode::CREATED, secret(user.into())))
+}
+
+async fn set_managed(asked: &Asked, user: &str, managed: bool) -> Result<v1::PrincipalInfo, DfsError> {
+    let (mutation, user) = (asked.new_mutation(), user.to_owned());
+    asked.call(v1::SetManagedUserRequest { mutation, user, managed, aws_username: None }).await
 }
 
 /// Show a user or group
@@ -85,7 +101,8 @@ pub async fn get_user(Plain(asked): Plain, InPath(name): InPath<Name>) -> Answer
 
 /// Change a user
 ///
-/// Only for administrators. A disabled user is refused from the next call on.
+/// Only for administrators. A disabled user is refused from the next call on. `managed` is a change of its own, so one part of
+/// a request can take effect although the other is refused.
 #[utoipa::path(patch, path = "/users/{name}", tag = "users", operation_id = "set_user", request_body = SetUser,
     params(("name" = String, Path, description = "name of the user")),
     responses((status = 200, description = "The user as it is now.", body = User), OfUserChange))]
@@ -94,13 +111,24 @@ pub async fn set_user(
     InPath(name): InPath<Name>,
     Body(wanted): Body<SetUser>,
 ) -> Answer<User> {
-    let request = v1::SetPrincipalRequest {
-        mutation: asked.new_mutation(),
-        name: name.0,
-        role: wanted.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
-        disabled: wanted.disabled,
-    };
-    Ok(Json(asked.call(request).await?.into()))
+    // No administrator is managed, so the order depends on the direction.
+    let mut user = v1::PrincipalInfo::default();
+    if wanted.managed == Some(false) {
+        user = set_managed(&asked, &name.0, false).await?;
+    }
+    if wanted.role.is_some() || wanted.disabled.is_some() || wanted.managed.is_none() {
+        let request = v1::SetPrincipalRequest {
+            mutation: asked.new_mutation(),
+            name: name.0.clone(),
+            role: wanted.role.map_or(v1::Role::Unspecified, v1::Role::from).into(),
+            disabled: wanted.disabled,
+        };
+        user = asked.call(request).await?;
+    }
+    if wanted.managed == Some(true) {
+        user = set_managed(&asked, &name.0, true).await?;
+    }
+    Ok(Json(user.into()))
 }
 
 /// Remove a user or group

@@ -45,8 +45,12 @@ pub struct User {
     pub role: Option<UserRole>,
     pub group: bool,
     pub disabled: bool,
+    /// The user owns no bucket, and creates one only where a policy allows it.
+    pub managed: bool,
     /// The groups of a user.
     pub groups: Vec<String>,
+    /// The IAM policies that are attached to it, without those of its groups.
+    pub policies: Vec<String>,
     /// What all buckets of the user have together, and the quota. Null for a group.
     pub usage: Option<Usage>,
     #[schema(format = DateTime)]
@@ -62,7 +66,9 @@ impl From<v1::PrincipalInfo> for User {
             name: user.name,
             group: user.group,
             disabled: user.disabled,
+            managed: user.managed,
             groups: user.groups,
+            policies: user.policies,
             usage: user.usage.map(Usage::from),
             created_at: rfc3339(user.created_unix_ms),
             position: user.position,
@@ -89,6 +95,8 @@ pub struct CreateUser {
     pub name: String,
     /// Absent: `user`.
     pub role: Option<UserRole>,
+    /// True: the user owns no bucket, and creates one only where a policy allows it.
+    pub managed: Option<bool>,
 }
 
 /// A user that was just made, with an API key.
@@ -112,6 +120,8 @@ impl From<v1::PrincipalInfo> for NewUser {
 pub struct SetUser {
     pub role: Option<UserRole>,
     pub disabled: Option<bool>,
+    /// Neither an administrator nor the owner of a bucket can be managed.
+    pub managed: Option<bool>,
 }
 
 /// A removed user or group.

@@ -1,0 +1,152 @@
+// IAM policies, and the users and groups that have them.
+import { account, call, ignoring } from "../lib/api.js";
+import { errorText } from "../lib/format.js";
+import { html } from "../lib/html.js";
+import { useLoad } from "../lib/state.js";
+import { field, select } from "../ui/forms.js";
+import { menuButton } from "../ui/menu.js";
+import { formDialog, openDialog, toast } from "../ui/overlays.js";
+import { button, card, emptyState, notice, table, userText, whenLoaded } from "../ui/widgets.js";
+import { namesField, namesOf, textArea } from "./fields.js";
+import { symbol } from "./parts.js";
+import { reviewDialog } from "./review.js";
+
+const EXAMPLE = {
+  Version: "2012-10-17",
+  Statement: [{ Effect: "Allow", Action: ["s3:GetObject", "s3:PutObject"], Resource: "arn:aws:s3:::photos/uploads/*" }],
+};
+const MAX_HOLDERS_NAMED = 5;
+
+/** Null: the cluster has no policies before its upgrade is finished. @param {AbortSignal} signal */
+async function allPolicies(signal) {
+  const all = [];
+  let cursor = "";
+  do {
+    signal.throwIfAborted();
+    const page = await call("ListIamPolicies", { cursor }).catch(ignoring("unimplemented", "failed_precondition"));
+    if (!page) return null;
+    all.push(...page.iamPolicies);
+    cursor = page.nextCursor;
+  } while (cursor);
+  return all;
+}
+
+/** @type {(policy: string, all: dfs.PrincipalInfo[]) => string[]} */
+const holdersOf = (policy, all) => all.filter(({ policies }) => policies.includes(policy)).map(({ name }) => name);
+
+/** @param {string[]} names */
+const some = (names) => names.slice(0, MAX_HOLDERS_NAMED).join(", ") + (names.length > MAX_HOLDERS_NAMED ? ", …" : "");
+
+/** @param {string[]} warnings */
+const warningNotices = (warnings) => warnings.map((warning) => notice("warn", userText(warning)));
+
+/** @param {dfs.PrincipalInfo[]} all @param {dfs.IamPolicyInfo} [old] */
+function editPolicy(all, old) {
+  const owner = old?.ownerName ?? account.value?.name ?? "";
+  const owners = new Set([owner, ...all.filter((one) => !one.group && !one.managed).map(({ name }) => name)]);
+  const holders = old ? holdersOf(old.name, all) : [];
+  const look = { rows: 14, required: true, placeholder: JSON.stringify(EXAMPLE, null, 2) };
+  /** @type {import("./review.js").ReviewOptions} */
+  const options = {
+    action: "Save",
+    fields: [
+      old ? warningNotices(old.warnings) : field("Name", "name", { required: true }),
+      select(
+        "Owner",
+        "owner",
+        [...owners].map((name) => [name, name]),
+        owner,
+      ),
+      html`<small>Allows reach only the owner's buckets, also later ones. Denies hold in all buckets.</small>`,
+      textArea("Document", "document", old?.document ?? "", look),
+    ],
+    review: () => [holders.length > 0 && `This changes the rights of ${some(holders)} at once.`],
+    async submit(values) {
+      const name = old?.name ?? values.name.trim();
+      const now = await call("GetIamPolicy", { name }).catch(ignoring("not_found"));
+      if (now && !old) throw new Error("a policy of this name exists: edit it, or choose another name");
+      if (now?.document !== old?.document)
+        throw new Error("the policy was changed meanwhile: copy your text, cancel, and look at it again");
+      const change = { name, document: values.document, owner: values.owner === owner ? "" : values.owner };
+      const { warnings } = await call("PutIamPolicy", change);
+      if (warnings.length) return () => openDialog(`Parts of ${name} have no effect`, warningNotices(warnings));
+    },
+  };
+  reviewDialog(old ? `Edit ${old.name}` : "New policy", options, { wide: true });
+}
+
+/** Only what was changed is sent. @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
+function editHolders({ name, ownerName }, all) {
+  const chosen = holdersOf(name, all);
+  const hint = `They get what the policy allows in the buckets of ${ownerName}. A removal also ends its Denies.`;
+  const choices = all.map((principal) => principal.name);
+  formDialog(`Who has ${name}`, {
+    action: "Save",
+    fields: namesField("Users and groups", "holders", { choices, chosen, placeholder: "Add a user or group", hint }),
+    async submit(values) {
+      const wanted = namesOf(values, "holders");
+      // A removal must not wait for a mistyped name.
+      for (const holder of new Set([...chosen, ...wanted])) {
+        const attached = wanted.includes(holder);
+        if (attached !== chosen.includes(holder)) await call("AttachIamPolicy", { name, with: holder, attached });
+      }
+    },
+  });
+}
+
+/** @param {string} name */
+const removePolicy = (name) =>
+  formDialog(`Remove ${name}`, {
+    action: "Remove",
+    danger: true,
+    fields: html`<p>No copy of its document is kept. A policy that is attached cannot be removed.</p>`,
+    submit: () => call("DeleteIamPolicy", { name }),
+  });
+
+/** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
+function policyMenu(policy, all) {
+  const { name } = policy;
+  const edit = () =>
+    call("GetIamPolicy", { name }).then(
+      (whole) => editPolicy(all, whole),
+      (error) => toast(errorText(error), true),
+    );
+  return menuButton(`Actions for the policy ${name}`, () => [
+    { label: "Edit", icon: "edit", act: edit },
+    { label: "Users and groups", icon: "users", act: () => editHolders(policy, all) },
+    { label: "Remove", icon: "trash", danger: true, act: () => removePolicy(name) },
+  ]);
+}
+
+/** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
+function policyItem({ name, ownerName, only }, all) {
+  const holders = holdersOf(name, all);
+  const attached = holders.length ? `Attached to ${some(holders)}` : "Not attached";
+  return html`
+    <div class="admin-item">
+      ${symbol("shield", "info")}
+      <div>
+        <strong>${userText(name)}</strong>
+        <small>${userText(`Reaches ${only ? "some" : "all"} buckets of ${ownerName} · ${attached}`)}</small>
+      </div>
+    </div>`;
+}
+
+/** @param {{all: dfs.PrincipalInfo[]}} props */
+export function Policies({ all }) {
+  const loaded = useLoad(allPolicies, []);
+  if (loaded.data === null) return null;
+  const list = whenLoaded(loaded, (policies) =>
+    policies?.length
+      ? table(policies, ({ name }) => name, [
+          ["Name", (policy) => policyItem(policy, all), "grow"],
+          ["Actions", (policy) => policyMenu(policy, all), "actions"],
+        ])
+      : emptyState("shield", "No policies", "A policy allows or denies S3 actions to users and groups."),
+  );
+  return card(
+    "Policies",
+    list,
+    button("New policy", () => editPolicy(all), { icon: "plus" }),
+  );
+}
