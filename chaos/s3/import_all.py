@@ -70,20 +70,29 @@ USERS = {
 SERVICE_ACCOUNTS = {
     "ann-app": ("ann", None),
     "bob-narrow": ("Bob", [statement("Allow", "GetObject ListBucket PutObjectTagging", "*")]),
+    "root-app": (ROOT["AWS_ACCESS_KEY_ID"], None),
     "root-narrow": (ROOT["AWS_ACCESS_KEY_ID"], [statement("Allow", "PutObject", "logs/ann/*")]),
     "gone-narrow": ("gone", [statement("Allow", "GetObject", "*")]),
     "switched-off": ("admin", None),
     "expiring": ("reader", None),
 }
+WITHOUT_ACCESS = {"gone", "gone-narrow", "switched-off"}
+OPEN_TO_EVERYONE = ["get_object photos public/", "get_bucket_location photos "]
+# The keys whose secret was replaced.
+RENEWED = set()
 
 
 def secret(access_key):
-    return f"hush-{access_key}-hush"
+    return f"hush-{access_key}-{'anew' if access_key in RENEWED else 'hush'}"
 
 
 def mc(*words):
-    host = ROOT["AWS_ENDPOINT_URL"].replace("//", f"//{ROOT['AWS_ACCESS_KEY_ID']}:{ROOT['AWS_SECRET_ACCESS_KEY']}@")
-    checked(os.environ["MC"], "--config-dir", "mc", *words, env={"MC_HOST_old": host, "HOME": os.getcwd()})
+    here = read_variables(GATEWAY_FILE)
+    variables = {"HOME": os.getcwd(), "MC_UPDATE": "off", "SSL_CERT_FILE": here.get("AWS_CA_BUNDLE", "")}
+    for alias, keys in (("old", ROOT), ("new", here)):
+        pair = f"{keys['AWS_ACCESS_KEY_ID']}:{keys['AWS_SECRET_ACCESS_KEY']}"
+        variables[f"MC_HOST_{alias}"] = keys["AWS_ENDPOINT_URL"].replace("//", f"//{pair}@")
+    checked(os.environ["MC"], "--config-dir", "mc", *words, env=variables)
 
 
 def policy_file(statements):
@@ -190,10 +199,6 @@ WITH_BLOCK = Document(
     r"/logs\?publicAccessBlock",
     "<PublicAccessBlockConfiguration><BlockPublicPolicy>true</BlockPublicPolicy></PublicAccessBlockConfiguration>",
 )
-ONLY_DROP = Document(
-    r"/($|\?)",
-    "<ListAllMyBucketsResult><Buckets><Bucket><Name>drop</Name></Bucket></Buckets></ListAllMyBucketsResult>",
-)
 
 
 def fill_minio():
@@ -234,15 +239,33 @@ def users():
     return {user["name"]: user for user in dfsctl_json("user ls")["users"]}
 
 
+def left_out(report):
+    return [remark["what"] for remark in report["left_out"]]
+
+
+def export_again():
+    os.remove("old-iam-info.zip")
+    mc("admin", "cluster", "iam", "export", "old")
+
+
+def reads(name, bucket, key="ann/file"):
+    return allows(client(GATEWAY_FILE, name).get_object, Bucket=bucket, Key=key)
+
+
 def nothing_takes_effect_before_finish():
     dfsctl("group add ops")
+    dfsctl(f"policy put logs {policy_file([statement('Allow', 'GetObject', 'own/*')])}")
+    gateway.create_bucket(Bucket="own")
+    gateway.put_object(Bucket="own", Key="file", Body=b"private")
     before = users()
     assert "bucket photos: versioning" in run_all("--dry-run").stdout
     refused("404", gateway.head_bucket, Bucket="photos")
     assert "user admin, here admin-2" in run_all("--with-access").stderr
     plan = report_of("finish --with-access", code=1)
     assert [bucket["bucket"] for bucket in plan["buckets"] if bucket["public"]] == ["photos"], plan
-    assert users().keys() == before.keys()
+    assert any(note["what"] == "buckets own" for note in plan["notes"]), plan["notes"]
+    assert {"source": "logs", "name": "logs-2", "exists": False} in plan["policies"], plan["policies"]
+    assert users().keys() == before.keys() and len(dfsctl_json("policy ls")["policies"]) == 1
     refused("NoSuchBucketPolicy", gateway.get_bucket_policy, Bucket="photos")
     refused("NoSuchLifecycleConfiguration", gateway.get_bucket_lifecycle_configuration, Bucket="logs")
     assert "ObjectLockMode" not in gateway.head_object(Bucket="vault", Key="held")
@@ -252,7 +275,7 @@ def nothing_takes_effect_before_finish():
 def finish_brings_settings_and_names_the_rest():
     report = report_of("finish --with-access --yes", code=1)
     assert report["finished"] and not report["failed"], report
-    assert [remark["what"] for remark in report["left_out"]] == ["policy not-by-curl"], report["left_out"]
+    assert left_out(report) == ["policy not-by-curl"], report["left_out"]
     for bucket in BUCKETS:
         assert_equal(bucket)
         assert gateway.get_bucket_tagging(Bucket=bucket)["TagSet"] == [{"Key": "team", "Value": bucket}]
@@ -286,34 +309,62 @@ def each_key_gets_the_same_decisions():
         allowed[name] = sum(new.values())
         if name == "picky":
             old |= {call: False for call in old if call.startswith("get_object logs")}
+        # The named differences. Listing includes these two, and everyone may read what `mc anonymous` has opened.
+        for bucket in BUCKETS:
+            for call in (f"get_bucket_location {bucket} ", f"get_bucket_versioning {bucket} "):
+                old[call] |= old[f"list_objects_v2 {bucket} "]
+        if name not in WITHOUT_ACCESS | {"root-narrow"}:
+            old["get_object photos public/ old version"] |= not old["delete_object photos public/"]
+            old |= dict.fromkeys(OPEN_TO_EVERYONE, True)
+            old["copy_object photos from public/"] |= old["put_object photos ann/"]
+            old["get_object photos public/ own upload"] |= old["put_object photos public/"]
         differences += [f"{name}: {call}: MinIO {old[call]}" for call in old if old[call] != new[call]]
     assert not differences, "\n".join(differences)
     without_rights = {name for name, count in allowed.items() if count == 0}
-    assert without_rights == {"gone", "gone-narrow", "locked-out", "switched-off"}, allowed
-    for name in ("admin", "boss"):
+    assert without_rights == WITHOUT_ACCESS, allowed
+    for name in ("admin", "boss", "root-app"):
         source.delete_bucket(Bucket=f"made-by-{name}")
 
 
-def a_writer_who_has_lost_its_policy_does_not_read_its_uploads():
+def policies_reach_later_buckets_and_outlast_the_bucket_policy():
+    gateway.create_bucket(Bucket="after")
+    gateway.put_object(Bucket="after", Key="file", Body=b"new")
+    assert reads("reader", "after", "file") and not reads("reader", "own", "file")
+    assert reads("anonymous", "photos", "public/file")
+    mc("anonymous", "set", "none", "new/photos/public")
+    assert not reads("anonymous", "photos", "public/file")
+    gateway.delete_bucket_policy(Bucket="photos")
+    assert reads("Bob", "photos") and not reads("Bob", "photos", "secret/file")
+
+
+def a_second_run_follows_the_source():
     source.create_bucket(Bucket="drop")
+    mc("admin", "policy", "detach", "old", "not-by-curl", "--user", "picky")
+    export_again()
     report_of("finish --yes")
-    writer = client(GATEWAY_FILE, "writer")
+    assert reads("picky", "logs")
+    writer, former = client(GATEWAY_FILE, "writer"), client(GATEWAY_FILE, "ann-app")
     writer.put_object(Bucket="drop", Key="upload", Body=b"new", ACL="private")
+    assert not reads("writer", "drop", "upload") and reads("reader", "drop", "upload")
+
     mc("admin", "policy", "detach", "old", "writeonly", "--user", "writer")
-    os.rename("old-iam-info.zip", "first.zip")
-    mc("admin", "cluster", "iam", "export", "old")
-    # The table of calls has changed the other buckets on both sides.
-    with proxy.faults(ONLY_DROP):
-        report_of("--reopen")
-        report_of("finish --yes")
-    assert not allows(writer.put_object, Bucket="drop", Key="more", Body=b"new")
-    assert not allows(writer.get_object, Bucket="drop", Key="upload")
-    assert allows(client(GATEWAY_FILE, "reader").get_object, Bucket="drop", Key="upload")
-    os.rename("first.zip", "old-iam-info.zip")
+    mc("admin", "policy", "attach", "old", "logs", "--user", "writer")
+    mc("admin", "group", "rm", "old", "ops", "Bob")
+    mc("admin", "user", "disable", "old", "boss")
+    mc("admin", "user", "svcacct", "disable", "old", "root-app")
+    RENEWED.add("ann-app")
+    own = policy_file([statement("Allow", "GetObject", "logs/*")])
+    mc("admin", "user", "svcacct", "edit", "old", "ann-app", "--secret-key", secret("ann-app"), "--policy", own)
+    export_again()
+    report_of("finish --yes")
+    assert not allows(writer.put_object, Bucket="drop", Key="more", Body=b"new") and reads("writer", "logs")
+    assert not any(reads(name, "logs") for name in ("Bob", "boss", "root-app"))
+    refused("SignatureDoesNotMatch", former.get_object, Bucket="logs", Key="ann/file")
+    assert reads("ann-app", "logs") and not reads("ann-app", "photos")
 
 
 def a_second_run_restores_and_takes_over_nothing():
-    dfsctl("bucket unshare logs ops-2")
+    dfsctl("policy detach home ann")
     dfsctl("user rm writer")
     dfsctl("user add eve")
     for bucket in ("taken", "later"):
@@ -324,16 +375,20 @@ def a_second_run_restores_and_takes_over_nothing():
     before = users()
     report = report_of("finish --yes", code=1)
     assert [failure["path"] for failure in report["failed"]] == ["s3://taken"], report["failed"]
-    assert [one["bucket"] for one in report["imports"]] == ["later"] and not report["left_out"], report
+    assert [one["bucket"] for one in report["imports"]] == ["later"] and left_out(report) == ["user ann"], report
     assert users().keys() == before.keys()
     assert gateway.list_objects_v2(Bucket="taken")["KeyCount"] == 0
-    assert not allows(client(GATEWAY_FILE, "ann").get_object, Bucket="logs", Key="ann/file")
-    assert not allows(client(GATEWAY_FILE, "writer").put_object, Bucket="later", Key="new", Body=b"new")
-    assert allows(client(GATEWAY_FILE, "reader").get_object, Bucket="later", Key="file")
+    assert not reads("ann", "photos") and not reads("writer", "logs") and reads("reader", "later", "file")
+    dfsctl("policy attach home ann")
 
+    put("taken", "secret")
+    mc("admin", "policy", "create", "old", "not-secret", policy_file([statement("Deny", "GetObject", "tak*/secret")]))
+    mc("admin", "policy", "attach", "old", "not-secret", "--user", "reader")
+    export_again()
     dfsctl(f"import s3://taken dfs://renamed --s3-credentials minio.env --s3-endpoint {proxy.url}")
-    assert report_of("finish --yes")["finished"]
-    assert allows(client(GATEWAY_FILE, "reader").get_object, Bucket="renamed", Key="file")
+    assert report_of("finish --yes --reach-other-buckets")["finished"]
+    assert reads("reader", "renamed", "file") and not reads("reader", "renamed", "secret")
+    assert reads("reader", "own", "file")
 
 
 class TakeName(Rule):
@@ -359,6 +414,7 @@ with proxy.faults(WITH_CORS, WITH_BLOCK):
     nothing_takes_effect_before_finish()
     finish_brings_settings_and_names_the_rest()
     each_key_gets_the_same_decisions()
-a_writer_who_has_lost_its_policy_does_not_read_its_uploads()
+policies_reach_later_buckets_and_outlast_the_bucket_policy()
+a_second_run_follows_the_source()
 a_second_run_restores_and_takes_over_nothing()
 a_name_that_is_taken_after_the_plan_is_refused()

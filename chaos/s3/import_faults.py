@@ -1,14 +1,17 @@
 """Imports from Ceph or MinIO, also through a server with faults. `import_fixture.py` has the arguments."""
 
 import gzip
+import json
 import os
 import random
 import re
 
+import botocore
 from faulty_proxy import BreakOff, FlipByte, Gunzip, Headers, Refuse, Rewrite, Throttle
 from helpers import dfsctl
 from import_fixture import (
     FLAGS,
+    GATEWAY_FILE,
     KEYS,
     MIB,
     SEED,
@@ -24,9 +27,11 @@ from import_fixture import (
     set_versioning,
     source,
 )
+from s3_helpers import connect
 
 IS_MINIO = source.list_buckets()["ResponseMetadata"]["HTTPHeaders"].get("server") == "MinIO"
 BLOCKS = ["BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]
+anonymous = connect(GATEWAY_FILE, signature_version=botocore.UNSIGNED)
 
 
 def create(bucket, versioned=True):
@@ -129,6 +134,70 @@ def withdrawn_versions():
     assert [read(key, "undone") for key in keys] == [b"1", b"1", b"1", b"22"]
     run_import("finish s3://undone dfs://undone-too --allow-incomplete --yes")
     assert histories("undone-too")["rolled-back"] == [b"1", b"22", None]
+
+
+def deleted_files():
+    """Without versioning the source has no delete markers, and its deleted files came back."""
+    create("shrunk", versioned=False)
+    for key in "abcde":
+        put("shrunk", key, b"1")
+    dfsctl("bucket create no-trash --trash-retention 0s")
+    for name in ["shrunk", "no-trash", "emptied"]:
+        run_import(f"s3://shrunk dfs://{name}")
+    source.delete_object(Bucket="shrunk", Key="a")
+    assert paths(run_import("s3://shrunk"), "only_here") == ["/shrunk/a"]
+    summary = run_import("finish s3://shrunk", 1)
+    assert "a" in histories("shrunk"), "nothing is deleted before the answer"
+    unlisted = rb"<Contents>(?:(?!</Contents>).)*<Key>b</Key>.*?</Contents>"
+    with proxy.faults(replacing(unlisted, b"", lambda request: "max-keys=" in request.target)):
+        report = run_import("finish s3://shrunk --yes")
+    assert histories("shrunk").keys() == set("bcde")
+    assert paths(summary, "deleted_at_source") == paths(report, "deleted_at_source") == ["/shrunk/a"], report
+    assert paths(report, "only_here") == ["/shrunk/b"], report
+    dfsctl("restore dfs://shrunk/a")
+    assert read("a", "shrunk") == b"1"
+
+    assert paths(run_import("finish s3://shrunk dfs://no-trash --yes", 1), "only_here") == ["/no-trash/a"]
+    run_import("finish s3://shrunk dfs://no-trash --yes --force --allow-incomplete")
+    assert len(histories("no-trash")) == 5
+    for key in "bc":
+        source.delete_object(Bucket="shrunk", Key=key)
+    assert run_import("finish s3://shrunk dfs://emptied --yes", 1)["only_here"]["count"] == 3
+    assert len(histories("emptied")) == 5
+    run_import("finish s3://shrunk dfs://emptied --yes --force")
+    assert histories("emptied").keys() == set("de")
+    run_import("s3://shrunk --reopen")
+    run_import("finish s3://shrunk --yes --force")
+    assert len(histories("shrunk")) == 5, "after a first finish the files belong to the bucket's users"
+
+
+def keys_behind_an_object():
+    """MinIO lists nothing below notes/ while it has the object notes."""
+    for bucket, versioned in [("behind", True), ("behind-plain", False)]:
+        create(bucket, versioned)
+        for key in ["notes/changed", "notes/same"]:
+            put(bucket, key, b"1")
+        run_import(f"s3://{bucket}")
+        put(bucket, "notes/changed", b"22")
+        put(bucket, "notes", b"3")
+        report = run_import(f"finish s3://{bucket} --yes")
+        assert [read(key, bucket) for key in ["notes/same", "notes/changed", "notes"]] == [b"1", b"22", b"3"]
+        assert report["unlisted"]["count"] == (2 if IS_MINIO else 0), report
+
+
+def acl_headers_of_applications():
+    """MinIO ignores public-read, and here it published the uploads."""
+    create("uploads", versioned=False)
+    denied = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::uploads/*"}
+    if IS_MINIO:
+        source.put_bucket_policy(Bucket="uploads", Policy=json.dumps({"Version": "2012-10-17", "Statement": [denied]}))
+    with proxy.faults(Headers({"server": "nginx"})):
+        for name, flags in [("uploads", ""), ("uploads-access", "--with-access"), ("uploads-gone", "--without-source")]:
+            run_import(f"s3://uploads dfs://{name}")
+            report = run_import(f"finish s3://uploads dfs://{name} --yes {flags}")
+            gateway.put_object(Bucket=name, Key="new", Body=b"1", ACL="public-read")
+            refused("AccessDenied", anonymous.get_object, Bucket=name, Key="new")
+            assert report["ignores_public_acls"], report
 
 
 def null_versions():
@@ -319,6 +388,9 @@ run_cases(
         a_listing_that_hides_keys,
         a_faulty_second_listing,
         withdrawn_versions,
+        deleted_files,
+        keys_behind_an_object,
+        acl_headers_of_applications,
         null_versions,
         reopening,
         archived_versions,

@@ -47,7 +47,7 @@ enum ImportCommand {
 /// Copy the rest, apply tags and locks, and open the bucket to its users
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl import finish s3://photos --s3-credentials minio.env\n  dfsctl import finish s3://photos --s3-credentials minio.env --with-access --yes\n  dfsctl import finish --all --iam minio-iam-info.zip --s3-credentials minio.env\n\nStop all writers of the source first. It shows the locks and public ACLs, and asks before it applies them."
+    after_help = "Examples:\n  dfsctl import finish s3://photos --s3-credentials minio.env\n  dfsctl import finish s3://photos --s3-credentials minio.env --with-access --yes\n  dfsctl import finish --all --iam minio-iam-info.zip --s3-credentials minio.env\n\nStop all writers of the source first. It shows the locks, the public ACLs and what the source has deleted, and asks before it applies them."
 )]
 struct FinishArgs {
     /// Do not ask. Without this and without a terminal, it stops after the summary
@@ -60,6 +60,9 @@ struct FinishArgs {
     /// Take locks as earlier runs have read them, also where the source's listing would not show a change
     #[arg(long, conflicts_with = "recheck")]
     no_recheck: bool,
+    /// Move the files that a source without versioning has deleted to the trash, also if they are over half of the bucket
+    #[arg(long, conflicts_with = "without_source")]
+    force: bool,
     /// The source is gone: finish with what has arrived, and without its locks
     #[arg(long, conflicts_with_all = ["with_access", "all"])]
     without_source: bool,
@@ -77,9 +80,12 @@ struct ImportFlags {
     /// Every bucket of the server, with its policy, lifecycle rules and CORS rules. It shows its plan first
     #[arg(long, conflicts_with_all = ["source", "destination", "map"])]
     all: bool,
-    /// With --all: take users, keys, groups and their rights from the ZIP file of `mc admin cluster iam export`
+    /// With --all: take users, keys, groups and policies from the ZIP file of `mc admin cluster iam export`
     #[arg(long, value_name = "FILE", requires = "all", conflicts_with = "source")]
     iam: Option<PathBuf>,
+    /// With --iam: let the policies also reach the buckets that you had before, and not only the imported and later ones
+    #[arg(long, requires = "iam")]
+    reach_other_buckets: bool,
     /// Where to write which version id became which, as JSON lines [default: BUCKET.import-map.jsonl]
     #[arg(long, value_name = "FILE")]
     map: Option<PathBuf>,
@@ -150,6 +156,7 @@ impl ImportFlags {
             with_access: self.with_access,
             take_over: self.take_over,
             reopen,
+            reach_other_buckets: self.reach_other_buckets,
         }
     }
 
@@ -213,7 +220,7 @@ async fn copy_all(args: ImportArgs, context: &Context) -> Result<(), CliError> {
 }
 
 async fn finish_all(args: FinishArgs, context: &Context) -> Result<(), CliError> {
-    let FinishArgs { yes, allow_incomplete, no_recheck, options, .. } = args;
+    let FinishArgs { yes, allow_incomplete, no_recheck, force, options, .. } = args;
     let (mut import, output) = (options.plan(false, context).await?, context.output);
     let plan = import.report();
     if yes {
@@ -221,11 +228,11 @@ async fn finish_all(args: FinishArgs, context: &Context) -> Result<(), CliError>
     }
     confirm(&plan, plan.plan_text(), "Make these users, and finish each bucket?", yes, output).await?;
     let ask = async |report: &ImportReport| confirm(report, report.text(), FINISH_BUCKET, yes, output).await;
-    print_all(&import.finish(FinishOptions { allow_incomplete, no_recheck }, ask).await?, output)
+    print_all(&import.finish(FinishOptions { allow_incomplete, no_recheck, force }, ask).await?, output)
 }
 
 async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, CliError> {
-    let FinishArgs { yes, allow_incomplete, no_recheck, without_source, options } = args;
+    let FinishArgs { yes, allow_incomplete, no_recheck, force, without_source, options } = args;
     let ask = async |report: &ImportReport| {
         confirm(report, report.text(), FINISH_BUCKET, yes, context.output).await
     };
@@ -233,7 +240,11 @@ async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, Cli
         let (_, bucket) = options.buckets()?;
         return finish_without_source(&context.client().await?, &bucket, ask).await;
     }
-    options.connect(false, context).await?.finish(FinishOptions { allow_incomplete, no_recheck }, ask).await
+    options
+        .connect(false, context)
+        .await?
+        .finish(FinishOptions { allow_incomplete, no_recheck, force }, ask)
+        .await
 }
 
 async fn confirm(
@@ -257,7 +268,7 @@ async fn confirm(
     } else {
         output.result(report, || summary)?;
     }
-    Err(CliError::failed("nothing was locked or made public, and the import stays open")
+    Err(CliError::failed("nothing was locked, deleted or made public, and the import stays open")
         .with_hint("--yes accepts this summary"))
 }
 

@@ -27,7 +27,7 @@ pub const IMPORT: Scenario = Scenario {
 pub const ALL: Scenario = Scenario {
     name: "import-all",
     about: "A MinIO with its buckets, settings, users, groups and policies is imported in one command. Each old key then gets \
-            the same decision from both servers. What exists here is not taken over, and a second run grants nothing.",
+            the same decision from both servers. What exists here is not taken over, and a second run follows the source.",
     run: |context| {
         let mc = needs::installed("programs.sh", "chaos/s3/programs.txt")?.join("mc");
         let server = Minio::start()?;

@@ -2,11 +2,16 @@
 
 use std::fmt;
 
+use dfs_client::Client;
 use dfs_client::v1::{self, AccessSetting, ObjectOwnership, PublicAccessBlock};
 use serde::Serialize;
+use serde_json::json;
 use tool_kit::{CliError, format};
 
 use super::Importer;
+use super::iam::anonymous_statements;
+use super::remarks::Remarks;
+use super::source::unreadable;
 
 #[derive(Serialize, Default, Clone)]
 pub struct AccessSummary {
@@ -47,13 +52,22 @@ pub(super) struct BucketAccess {
 }
 
 impl BucketAccess {
-    pub async fn read(importer: &Importer<'_>) -> Result<Self, CliError> {
+    /// `remarks` get what cannot be taken of MinIO's policy.
+    pub async fn read(importer: &Importer<'_>, remarks: &mut Remarks) -> Result<Self, CliError> {
         let Importer { client, source, bucket, .. } = importer;
         let block_there = source.public_access_block().await?;
         let block_here =
             client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?.block.unwrap_or_default();
         let ownership = client.bucket_access(bucket, AccessSetting::ObjectOwnership).await?.ownership();
-        let policy = source.renamed_in(&source.setting("policy").await?, bucket);
+        let mut policy = source.setting("policy").await?;
+        if source.is_minio && !policy.is_empty() {
+            let document = serde_json::from_str(&policy).map_err(|_| unreadable("bucket policy", &policy))?;
+            let statements = anonymous_statements(&document, &source.name, bucket, remarks);
+            let document = json!({"Version": "2012-10-17", "Statement": statements});
+            policy = if statements.is_empty() { String::new() } else { document.to_string() };
+        } else {
+            policy = source.renamed_in(&policy, bucket);
+        }
         // The source's BlockPublicAcls refuses only new ACLs. Those that it has are in force.
         let blocks_acls = block_there.ignore_lists
             || block_here.ignore_lists
@@ -74,19 +88,18 @@ impl BucketAccess {
 
     /// A policy that the source restricts is restricted here before it is set. Without `with_policy`, the caller sets it.
     pub async fn apply(&self, importer: &Importer<'_>, with_policy: bool) -> Result<(), CliError> {
-        self.add_block(
-            importer,
-            PublicAccessBlock { refuse_lists: false, refuse_policy: false, ..self.block_there },
-        )
-        .await?;
+        let block = PublicAccessBlock { refuse_lists: false, refuse_policy: false, ..self.block_there };
+        add_block(&importer.client, &importer.bucket, block).await?;
         if with_policy && !self.policy.is_empty() {
             let policy = self.policy.clone();
-            let request = v1::SetBucketAccessRequest { policy, ..request(importer, AccessSetting::Policy) };
+            let request =
+                v1::SetBucketAccessRequest { policy, ..request(&importer.bucket, AccessSetting::Policy) };
             importer.client.set_bucket_access(request).await?;
         }
         if !self.grants.is_empty() && !self.blocks_acls {
             let list = Some(v1::AccessList { grants: self.grants.clone(), ..Default::default() });
-            let request = v1::SetBucketAccessRequest { list, ..request(importer, AccessSetting::List) };
+            let request =
+                v1::SetBucketAccessRequest { list, ..request(&importer.bucket, AccessSetting::List) };
             importer.client.set_bucket_access(request).await?;
         }
         Ok(())
@@ -94,34 +107,32 @@ impl BucketAccess {
 
     /// The settings that refuse new ACLs and policies come last, because they would refuse the source's own.
     pub async fn complete_block(&self, importer: &Importer<'_>) -> Result<(), CliError> {
-        self.add_block(importer, self.block_there).await
-    }
-
-    async fn add_block(&self, importer: &Importer<'_>, more: PublicAccessBlock) -> Result<(), CliError> {
-        // The import's other settings may have added to it meanwhile.
-        let here = importer.client.bucket_access(&importer.bucket, AccessSetting::PublicAccessBlock).await?;
-        let here = here.block.unwrap_or_default();
-        let block = PublicAccessBlock {
-            refuse_lists: here.refuse_lists || more.refuse_lists,
-            ignore_lists: here.ignore_lists || more.ignore_lists,
-            refuse_policy: here.refuse_policy || more.refuse_policy,
-            restrict_bucket: here.restrict_bucket || more.restrict_bucket,
-        };
-        if block != here {
-            let request = request(importer, AccessSetting::PublicAccessBlock);
-            importer
-                .client
-                .set_bucket_access(v1::SetBucketAccessRequest { block: Some(block), ..request })
-                .await?;
-        }
-        Ok(())
+        add_block(&importer.client, &importer.bucket, self.block_there).await
     }
 }
 
-fn request(importer: &Importer<'_>, setting: AccessSetting) -> v1::SetBucketAccessRequest {
-    v1::SetBucketAccessRequest {
-        name: importer.bucket.clone(),
-        setting: setting.into(),
-        ..Default::default()
+/// Some servers ignore ACL headers. An application that has always sent `public-read` must not begin to publish its uploads.
+pub(super) async fn ignore_public_acls(client: &Client, bucket: &str) -> Result<(), CliError> {
+    add_block(client, bucket, PublicAccessBlock { ignore_lists: true, ..Default::default() }).await
+}
+
+async fn add_block(client: &Client, bucket: &str, more: PublicAccessBlock) -> Result<(), CliError> {
+    // The import's other settings may have added to it meanwhile.
+    let here =
+        client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?.block.unwrap_or_default();
+    let block = PublicAccessBlock {
+        refuse_lists: here.refuse_lists || more.refuse_lists,
+        ignore_lists: here.ignore_lists || more.ignore_lists,
+        refuse_policy: here.refuse_policy || more.refuse_policy,
+        restrict_bucket: here.restrict_bucket || more.restrict_bucket,
+    };
+    if block != here {
+        let request = request(bucket, AccessSetting::PublicAccessBlock);
+        client.set_bucket_access(v1::SetBucketAccessRequest { block: Some(block), ..request }).await?;
     }
+    Ok(())
+}
+
+fn request(bucket: &str, setting: AccessSetting) -> v1::SetBucketAccessRequest {
+    v1::SetBucketAccessRequest { name: bucket.to_owned(), setting: setting.into(), ..Default::default() }
 }

@@ -6,12 +6,15 @@ use dfs_client::{BucketOptions, Client, DfsError, ErrorCode};
 use tool_kit::CliError;
 
 use super::Importer;
-use super::access::BucketAccess;
+use super::access::{BucketAccess, ignore_public_acls};
 use super::all::BucketSettings;
-use super::iam::BucketGrants;
 use super::pass::PassMode;
 use super::pending::PendingChanges;
+use super::remarks::{Remark, Remarks};
 use super::report::{ImportReport, KeyState};
+
+pub(super) const MINIO_HIDES: &str = "MinIO lists nothing below a/ while an object a has a version or a delete marker, so no import can \
+    find those objects. If your keys can overlap in this way, compare the map of version ids with your own list of keys";
 
 #[derive(Clone, Copy, Default)]
 pub struct FinishOptions {
@@ -19,6 +22,8 @@ pub struct FinishOptions {
     pub allow_incomplete: bool,
     /// Take locks as earlier runs have read them, even if the source's listing would not show a change.
     pub no_recheck: bool,
+    /// Move what the source has deleted to the trash, also if that is over half of the files.
+    pub force: bool,
 }
 
 /// Finishes with what has arrived, unless `confirm` fails.
@@ -27,23 +32,25 @@ pub async fn finish_without_source(
     bucket: &str,
     confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
 ) -> Result<ImportReport, CliError> {
-    with_open_import(client, bucket).await?;
+    let import = with_open_import(client, bucket).await?;
     let mut report = ImportReport::new(bucket, false);
+    report.ignores_public_acls = import.finished_unix_ms == 0;
     confirm(&report).await?;
+    if report.ignores_public_acls {
+        ignore_public_acls(client, bucket).await?;
+    }
     client.finish_import(bucket).await?;
     report.finished = true;
     Ok(report)
 }
 
-async fn with_open_import(client: &Client, name: &str) -> Result<(), CliError> {
-    let bucket = client.bucket(name).await?;
-    if bucket.import.as_ref().is_none_or(|import| import.finished) {
+async fn with_open_import(client: &Client, name: &str) -> Result<v1::BucketImport, CliError> {
+    client.bucket(name).await?.import.filter(|import| !import.finished).ok_or_else(|| {
         let message = format!(
             "bucket {name:?} has no open import: it is finished, or `dfsctl import` has not begun it"
         );
-        return Err(DfsError::new(ErrorCode::FailedPrecondition, message).into());
-    }
-    Ok(())
+        DfsError::new(ErrorCode::FailedPrecondition, message).into()
+    })
 }
 
 fn describe(rule: v1::ObjectLock) -> Option<String> {
@@ -65,7 +72,7 @@ impl Importer<'_> {
     pub(super) async fn finish_with(
         &self,
         options: FinishOptions,
-        settings: Option<(&BucketSettings, Option<&BucketGrants>)>,
+        settings: Option<&BucketSettings>,
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ImportReport, CliError> {
         let (client, name) = (&self.client, self.bucket.as_str());
@@ -75,7 +82,11 @@ impl Importer<'_> {
         // A default retention that the bucket was given here stays.
         let own_rule = bucket.object_lock.filter(|rule| rule.mode() != LockMode::Unspecified);
         let rule = self.source.object_lock().await?.map(|rule| own_rule.unwrap_or(rule));
-        let access = if self.options.with_access { Some(BucketAccess::read(self).await?) } else { None };
+        let mut remarks = Remarks::default();
+        let access = match self.options.with_access {
+            true => Some(BucketAccess::read(self, &mut remarks).await?),
+            false => None,
+        };
         let pending = PendingChanges::new(access.as_ref().is_some_and(|access| access.blocks_acls)).await?;
         pending.locks.borrow_mut().default_retention = rule.and_then(describe);
         let mut survey = self.survey(&bucket, &map, rule.is_some()).await?;
@@ -92,11 +103,19 @@ impl Importer<'_> {
             let pending = survey.pending.as_ref()?;
             report.locks = rule.map(|_| pending.locks.borrow().clone());
             report.access = access.as_ref().map(|access| access.summary(pending.access.borrow().clone()));
+            // After a first finish, the operator may have lifted it.
+            report.ignores_public_acls = survey.settled_unix_ms == 0
+                && !report.access.as_ref().is_some_and(|access| access.opens_anything());
             Some(pending.count())
         };
 
         let mut report = self.pass(PassMode::Copy(&survey), self.report()).await?;
         let has_failed_keys = self.check_listing(&mut report).await;
+        self.plan_deletions(&bucket, options.force, &mut report);
+        // With `--all`, the plan has named these.
+        for Remark { what, why } in remarks.left_out.iter().filter(|_| settings.is_none()) {
+            report.fail(self.path(""), KeyState::Failed, CliError::failed(format!("{what}: {why}")));
+        }
         let accepted = summarize(&mut report);
         report.map = Some(self.write_map(map.clone()).await?);
         if report.is_incomplete() && !options.allow_incomplete {
@@ -104,6 +123,9 @@ impl Importer<'_> {
         }
         if settings.is_none() {
             self.warn_of_settings_left().await;
+        }
+        if self.source.is_minio && settings.is_none() {
+            self.reporter.warning(MINIO_HIDES);
         }
         if report.not_rechecked > 0 {
             let what = if survey.has_locks && options.no_recheck { "tags and locks" } else { "tags" };
@@ -116,13 +138,17 @@ impl Importer<'_> {
         confirm(&report).await?;
         if has_failed_keys {
             report = self.pass(PassMode::Salvage(&survey), report).await?;
-            self.write_map(map).await?;
+            self.write_map(map.clone()).await?;
             // The versions that were held up may have locks and ACLs of their own.
             if summarize(&mut report) != accepted {
                 confirm(&report).await?;
             }
         }
 
+        if !report.deletions.is_empty() {
+            self.apply_deletions(&report).await?;
+            self.write_map(map).await?;
+        }
         if let Some(access) = &access {
             access.apply(self, settings.is_none()).await.map_err(|error| {
                 error.with_hint("finish without --with-access, and set the policy or ACL afterwards")
@@ -136,8 +162,11 @@ impl Importer<'_> {
             pending.apply(self).await?;
         }
         self.copy_settings(rule.or(bucket.object_lock), survey.settled_unix_ms == 0).await?;
-        if let Some((settings, grants)) = settings {
-            settings.apply(self, grants).await?;
+        if let Some(settings) = settings {
+            settings.apply(self).await?;
+        }
+        if report.ignores_public_acls {
+            ignore_public_acls(client, name).await?;
         }
         if let Some(access) = &access {
             access.complete_block(self).await?;

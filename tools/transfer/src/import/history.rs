@@ -10,6 +10,7 @@ use dfs_client::v1::{self, FileInfo, Versioning};
 use tool_kit::CliError;
 
 use super::Importer;
+use super::absent::{Absence, DeletedFile};
 use super::page::SourceVersion;
 use super::pass::{Histories, PassMode, is_fatal};
 use super::plan::{KeyPlan, PLACEHOLDER_ID, plan};
@@ -43,9 +44,31 @@ impl Importer<'_> {
     ) -> Result<(), CliError> {
         let Histories { key, source, here } = histories;
         let (path, salvages) = (self.path(key), matches!(mode, PassMode::Salvage(_)));
-        // A source that lists out of order may still come to it.
-        if !salvages && source.is_empty() && self.source.has_key(self.source.main_listing(), key).await? {
-            return Ok(());
+        let imported = here.last().filter(|info| Head::of(info).is_imported_content);
+        let absence = match imported.filter(|_| source.is_empty()) {
+            Some(head) => self.absence(key, head).await?,
+            None => Absence::Unknown,
+        };
+        report.borrow_mut().files_here += u64::from(imported.is_some() && !salvages);
+        let mut source = source.as_slice();
+        match (&absence, imported, mode) {
+            (Absence::Hidden(current), Some(head), _) => {
+                if !salvages {
+                    report.borrow_mut().unlisted(&path, head.version);
+                }
+                source = std::slice::from_ref(current);
+            }
+            // What an earlier `finish` has left belongs to the bucket's users.
+            (Absence::Deleted, Some(head), PassMode::Copy(survey))
+                if survey.pending.is_some() && head.updated_unix_ms > survey.settled_unix_ms =>
+            {
+                report.borrow_mut().deleted(DeletedFile { path, version: head.version });
+                return Ok(());
+            }
+            _ if salvages || !source.is_empty() => {}
+            // A source that lists out of order may still come to it.
+            _ if self.source.has_key(self.source.main_listing(), key).await? => return Ok(()),
+            _ => {}
         }
         let plan = plan(source, here, !self.source.has_versions());
         let mut outcome = Ok(());

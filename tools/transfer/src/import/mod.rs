@@ -3,9 +3,10 @@
 //!
 //! `page`, `listing` and `target` read the listings. `pass` joins them, `plan` compares the histories of one key, and `history`
 //! acts on that. `transfer` copies a version, and verifies it with `parts` and `digests`. `survey` reads tags, locks and ACLs.
-//! `finish` runs `cross_check`, asks the operator, and applies `access` and `pending`. `all` does this for each bucket of a
-//! server, with its settings and with the users that `iam` maps.
+//! `finish` runs `cross_check`, asks the operator, and applies `absent`, `access` and `pending`. `all` does this for each
+//! bucket of a server, with its settings and with the users that `iam` maps.
 
+mod absent;
 mod access;
 mod all;
 mod cross_check;
@@ -68,6 +69,8 @@ pub struct ImportOptions {
     pub take_over: bool,
     /// Open a finished import again.
     pub reopen: bool,
+    /// Imported policies also reach the buckets that their owner had before.
+    pub reach_other_buckets: bool,
 }
 
 /// Both ends of an import.

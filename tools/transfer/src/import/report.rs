@@ -8,8 +8,9 @@ use serde::Serialize;
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, format};
 
+use super::absent::DeletedFile;
 use super::access::AccessSummary;
-use super::page::SourceVersion;
+use super::page::{NULL_ID, SourceVersion};
 use super::pending::LockSummary;
 use super::plan::KeyPlan;
 use super::transfer::ImportedVersion;
@@ -29,6 +30,10 @@ pub struct ImportReport {
     pub unchanged: u64,
     pub failed: BoundedList<Failure>,
     pub only_here: BoundedList<ReportedVersion>,
+    /// Files that a source without versioning has deleted. `finish` moves them to the trash.
+    pub deleted_at_source: BoundedList<ReportedVersion>,
+    /// Objects that the source has and no longer lists, with the version that they had here.
+    pub unlisted: BoundedList<ReportedVersion>,
     pub read_twice: BoundedList<ReportedVersion>,
     /// Versions that are left out, while newer ones are here.
     pub skipped: BoundedList<MissingVersion>,
@@ -40,8 +45,16 @@ pub struct ImportReport {
     pub not_rechecked: u64,
     pub locks: Option<LockSummary>,
     pub access: Option<AccessSummary>,
+    /// `finish` sets `IgnorePublicAcls`.
+    pub ignores_public_acls: bool,
     pub map: Option<PathBuf>,
     pub seconds: f64,
+    /// All of `deleted_at_source`.
+    #[serde(skip)]
+    pub(super) deletions: Vec<DeletedFile>,
+    /// Keys whose current version was an imported one when the pass began.
+    #[serde(skip)]
+    pub(super) files_here: u64,
     #[serde(skip)]
     accepts_skipped: bool,
     /// By a hash of the path, because there may be millions.
@@ -145,6 +158,25 @@ impl ImportReport {
         }
     }
 
+    pub(super) fn deleted(&mut self, file: DeletedFile) {
+        self.mark(&file.path, KeyState::Kept);
+        self.deletions.push(file);
+    }
+
+    /// Lists the files that the source has deleted. Unless they `go`, they are kept here.
+    pub(super) fn name_deletions(&mut self, go: bool) {
+        let list = if go { &mut self.deleted_at_source } else { &mut self.only_here };
+        for DeletedFile { path, version } in &self.deletions {
+            let source_version_id = Some(NULL_ID.to_owned());
+            list.push(ReportedVersion { path: path.clone(), version: *version, source_version_id });
+        }
+        self.deletions.retain(|_| go);
+    }
+
+    pub(super) fn unlisted(&mut self, path: &str, version: u64) {
+        self.unlisted.push(ReportedVersion { path: path.to_owned(), version, source_version_id: None });
+    }
+
     pub(super) fn would_copy(&mut self, path: &str, version: &SourceVersion) {
         self.count(version);
         if version.archived {
@@ -198,6 +230,14 @@ impl ImportReport {
         let version = |item: &ReportedVersion| format!("dfs:/{}, version {}", item.path, item.version);
         text += &self.read_twice.section("read twice, because the ETag cannot be recomputed", version);
         text += &self.only_here.section("not at the source, and kept here", version);
+        let going = if self.finished { "moved" } else { "to be moved" };
+        text += &self
+            .deleted_at_source
+            .section(&format!("deleted at the source, and {going} to the trash"), version);
+        text += &self.unlisted.section(
+            "hidden at the source by an object with the name of their folder, so others beside them may be missing here",
+            |item| format!("dfs:/{}", item.path),
+        );
         text +=
             &self.failed.section("keys that failed", |item| format!("dfs:/{}: {}", item.path, item.message));
         let absent = |item: &MissingVersion| {
@@ -213,6 +253,9 @@ impl ImportReport {
             );
         }
         text.extend(self.access.iter().map(|access| format!("\n{access}")));
+        if self.ignores_public_acls {
+            text += "\npublic ACLs: ignored (IgnorePublicAcls), so an upload with public-read stays private";
+        }
         text.extend(self.locks.iter().map(|locks| format!("\n{locks}")));
         text.extend(self.map.iter().map(|map| format!("\nold and new version ids are in {}", map.display())));
         if self.finished {

@@ -16,6 +16,8 @@ use super::page::SourceVersion;
 use crate::s3_remote::{S3Call, S3Client, S3Error, S3Response};
 
 const MAX_SETTING_BYTES: usize = 1 << 20;
+/// Each MinIO names this id as the owner of everything.
+const MINIO_OWNER: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
 
 pub(super) struct SourceBucket {
     pub s3: S3Client,
@@ -51,6 +53,8 @@ elements! {
     ObjectAttributes { object_parts: ObjectParts }
     ObjectParts { part: Vec<Part> }
     Part { size: u64 }
+    BucketList { owner: Owner }
+    Owner { #[serde(rename = "ID")] id: String }
     Grantee { #[serde(rename = "URI")] uri: String }
 }
 
@@ -64,8 +68,14 @@ impl SourceBucket {
             other => return Err(unreadable("versioning status", other)),
         };
         let response = source.s3.request(&source.call(None, &[("versioning", "")])).await;
-        let is_minio = response
+        let mut is_minio = response
             .is_ok_and(|response| response.header("server").is_some_and(|name| name.starts_with("MinIO")));
+        if !is_minio {
+            // A proxy can replace the server's name.
+            let call = S3Call { query: &[("max-buckets", "1")], ..S3Call::default() };
+            is_minio =
+                source.s3.xml::<BucketList>(&call).await.is_ok_and(|list| list.owner.id == MINIO_OWNER);
+        }
         Ok(Self { versioning, is_minio, ..source })
     }
 

@@ -40,8 +40,9 @@ pub(super) async fn list(s3: &S3Client) -> Result<Vec<String>, CliError> {
 
 /// The buckets of the cluster.
 pub(super) struct Destinations {
-    buckets: Vec<v1::Bucket>,
-    caller: String,
+    /// As they were for the plan.
+    pub buckets: Vec<v1::Bucket>,
+    pub caller: String,
     take_over: bool,
 }
 
@@ -59,10 +60,14 @@ impl Destinations {
         Ok(Self { buckets, caller: caller.name.clone(), take_over })
     }
 
+    pub fn here(&self, name: &str) -> Option<&v1::Bucket> {
+        self.buckets.iter().find(|bucket| bucket.name == name)
+    }
+
     /// A bucket whose import from there has begun, under any name. Otherwise the one of the same name, if nobody uses it.
     pub async fn of(&self, client: &Client, server: &str, source: &str) -> Result<(String, State), CliError> {
         let url = format!("{server}/{source}");
-        let namesake = self.buckets.iter().find(|bucket| bucket.name == source);
+        let namesake = self.here(source);
         let is_from_there =
             |bucket: &&v1::Bucket| bucket.import.as_ref().is_some_and(|import| import.source == url);
         let has_moved = |bucket: &&v1::Bucket| {

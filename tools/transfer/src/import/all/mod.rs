@@ -1,20 +1,24 @@
 //! `dfsctl import --all`: every bucket of a server with its settings, and MinIO's users.
 //!
-//! `buckets` finds where each bucket goes, `settings` reads and sets its rules and its policy, and `principals` makes the
-//! users. A bucket gets its settings and grants just before its import ends, and never afterwards. So an interrupted run is
-//! repeated, and a later one restores nothing that the operator has taken away.
+//! `buckets` finds where each bucket goes, and `settings` reads and sets its rules and its policy. `policies` writes the
+//! policies of users, and `principals` makes the users. A bucket gets its settings just before its import ends, and never
+//! afterwards. So an interrupted run is repeated, and a later one restores nothing that the operator has taken away.
 
 mod buckets;
+mod policies;
 mod principals;
 mod report;
 mod settings;
+
+use std::cell::Cell;
 
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use dfs_types::{Clock as _, SystemClock};
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, Reporter};
 
-use super::iam::{BucketGrants, Gaps, IamExport, IamPlan};
+use super::finish::MINIO_HIDES;
+use super::iam::{IamExport, IamPlan, Origin};
 use super::remarks::Remarks;
 use super::{FinishOptions, ImportOptions, ImportReport, Importer};
 use crate::s3_remote::S3Client;
@@ -30,6 +34,7 @@ pub struct ServerImport<'r> {
     buckets: Vec<PlannedBucket<'r>>,
     /// None: users are not imported.
     iam: Option<IamPlan>,
+    reaches_other_buckets: bool,
     remarks: Remarks,
     /// Buckets that cannot be imported, and why.
     refused: Vec<(String, CliError)>,
@@ -38,6 +43,8 @@ pub struct ServerImport<'r> {
 struct PlannedBucket<'r> {
     importer: Importer<'r>,
     state: State,
+    /// It was new, and this run has made it.
+    is_made: Cell<bool>,
     settings: BucketSettings,
 }
 
@@ -58,6 +65,9 @@ impl<'r> ServerImport<'r> {
             return Err(CliError::usage("your API key expires, and the imported keys would end with it")
                 .with_hint("use an API key without an expiry date, or `dfsctl login`"));
         }
+        if export.is_some() {
+            principals::require_level(&client).await?;
+        }
         let destinations = Destinations::read(&client, &caller, options.take_over).await?;
         let (mut buckets, mut refused, mut remarks) = (Vec::new(), Vec::new(), Remarks::default());
         for source in buckets::list(&s3).await? {
@@ -66,11 +76,10 @@ impl<'r> ServerImport<'r> {
                 let reopen = options.reopen && state == State::Finished;
                 let options =
                     ImportOptions { source: source.clone(), bucket, map: None, reopen, ..options.clone() };
-                let importer = Importer::connect(s3.clone(), client.clone(), options, reporter).await?;
-                // A proxy can hide the server's name.
-                let is_minio = importer.source.is_minio || export.is_some();
-                let settings = BucketSettings::read(&importer, is_minio, &mut remarks).await?;
-                Ok::<_, CliError>(PlannedBucket { importer, state, settings })
+                let mut importer = Importer::connect(s3.clone(), client.clone(), options, reporter).await?;
+                importer.source.is_minio |= export.is_some();
+                let settings = BucketSettings::read(&importer, &mut remarks).await?;
+                Ok::<_, CliError>(PlannedBucket { importer, state, is_made: Cell::new(false), settings })
             };
             match planned.await {
                 Ok(bucket) => buckets.push(bucket),
@@ -78,24 +87,28 @@ impl<'r> ServerImport<'r> {
                 Err(error) => refused.push((source, error)),
             }
         }
+        if buckets.iter().any(|bucket| bucket.importer.source.is_minio && bucket.is_pending()) {
+            remarks.note("objects".to_owned(), MINIO_HIDES);
+        }
         let mut iam = None;
         if let Some(export) = export {
-            let names: Vec<&str> =
-                buckets.iter().map(|bucket| bucket.importer.source.name.as_str()).collect();
+            let endpoint = s3.endpoint();
+            // A Deny must still follow a renamed bucket that the source has lost, or that fails in this run.
+            let earlier = destinations.buckets.iter().filter_map(|bucket| {
+                let source = bucket.import.as_ref()?.source.strip_prefix(&endpoint)?.strip_prefix('/')?;
+                Some((source.to_owned(), bucket.name.clone()))
+            });
+            let planned =
+                buckets.iter().map(|one| (one.importer.source.name.clone(), one.importer.bucket.clone()));
+            let names = earlier.chain(planned).collect();
+            let origin = Origin { endpoint, signing_key: s3.access_key().await, buckets: names };
             let (here, now) = (principals::directory(&client).await?, SystemClock::new().unix_millis());
-            let (server, signing_key) = (s3.endpoint(), s3.access_key().await);
-            iam = Some(IamPlan::new(
-                &export,
-                (server.as_str(), signing_key.as_str()),
-                &names,
-                &here,
-                now,
-                &mut remarks,
-            ));
+            iam = Some(IamPlan::new(&export, &origin, &here, now, &mut remarks));
         } else {
             remarks.note("users and keys".to_owned(), "are imported only with --iam FILE");
         }
-        Ok(Self { s3, client, destinations, buckets, iam, remarks, refused })
+        let reaches_other_buckets = options.reach_other_buckets;
+        Ok(Self { s3, client, destinations, buckets, iam, reaches_other_buckets, remarks, refused })
     }
 
     /// Compares the listings of each bucket, and changes nothing.
@@ -115,18 +128,27 @@ impl<'r> ServerImport<'r> {
     }
 
     /// Makes the users, and finishes each bucket. The operator has accepted the plan. `confirm` is asked about a bucket only if
-    /// its report has more to accept: locks, public ACLs or failures.
+    /// its report has more to accept: locks, public ACLs, deletions or failures.
     pub async fn finish(
         &mut self,
         options: FinishOptions,
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ServerReport, CliError> {
-        if let Some(iam) = &mut self.iam {
-            principals::create(&self.client, iam, &mut self.remarks).await?;
+        if let Some(mut iam) = self.iam.take() {
+            // A policy can name only buckets that exist. One that fails here is tried and reported below.
+            for bucket in &self.buckets {
+                self.begin(bucket).await.ok();
+            }
+            let mut remarks = std::mem::take(&mut self.remarks);
+            self.put_policies(&mut iam, &mut remarks).await?;
+            principals::apply(&self.client, &mut iam, &mut remarks).await?;
+            self.remove_compiled(&iam).await?;
+            (self.iam, self.remarks) = (Some(iam), remarks);
         }
         let confirm = async |report: &ImportReport| {
             let opens = report.access.as_ref().is_some_and(|access| access.opens_anything());
-            if opens || report.locks.is_some() || report.is_incomplete() {
+            if opens || report.locks.is_some() || report.deleted_at_source.count > 0 || report.is_incomplete()
+            {
                 confirm(report).await
             } else {
                 Ok(())
@@ -134,8 +156,7 @@ impl<'r> ServerImport<'r> {
         };
         let finish = async |bucket: &PlannedBucket<'r>| {
             self.begin(bucket).await?;
-            let grants = self.grants(bucket, &mut Gaps::default());
-            bucket.importer.finish_with(options, Some((&bucket.settings, grants.as_ref())), &confirm).await
+            bucket.importer.finish_with(options, Some(&bucket.settings), &confirm).await
         };
         let mut report = self.each_bucket(finish).await;
         report.close(options.allow_incomplete);
@@ -143,9 +164,10 @@ impl<'r> ServerImport<'r> {
     }
 
     async fn begin(&self, bucket: &PlannedBucket<'_>) -> Result<(), CliError> {
-        if bucket.state == State::New {
+        if bucket.state == State::New && !bucket.is_made.get() {
             self.destinations.claim(&self.client, &bucket.importer.bucket).await?;
             bucket.importer.open().await?;
+            bucket.is_made.set(true);
         }
         Ok(())
     }
@@ -171,12 +193,6 @@ impl<'r> ServerImport<'r> {
             }
         }
         report
-    }
-
-    fn grants(&self, bucket: &PlannedBucket<'_>, gaps: &mut Gaps) -> Option<BucketGrants> {
-        let Importer { source, bucket: name, .. } = &bucket.importer;
-        let BucketSettings { statements, writers, .. } = &bucket.settings;
-        Some(self.iam.as_ref()?.grants(&source.name, name, statements, writers, gaps))
     }
 }
 

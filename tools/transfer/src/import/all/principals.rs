@@ -1,14 +1,29 @@
-//! Reads the users and groups of the cluster, and makes those of the plan.
+//! Reads the users, groups and policies of the cluster, and makes or changes those of the plan.
 //!
-//! A user gets its keys last. So one that an interrupted run leaves half made has no credential, and the next run makes another.
+//! A new user gets its keys last. So one that an interrupted run leaves half made has no credential, and the next run makes
+//! another. An existing key gets its policy first, before its user gets rights that the key must not have.
 
-use dfs_client::{ApiKeyOptions, Client, ErrorCode, S3KeyOptions, v1};
+use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions, v1};
 use dfs_types::limits::MAX_CREDENTIAL_LIFETIME_MS;
-use dfs_types::{Actions, Clock as _, SystemClock};
+use dfs_types::{Clock as _, Step, SystemClock};
 use tool_kit::CliError;
 
-use crate::import::iam::{Directory, IamPlan, KeyHolder, PlannedUser};
+use crate::import::iam::{ALLOWS_NOTHING, Attachments, Directory, IamPlan, KeyPair, PlannedUser};
 use crate::import::remarks::Remarks;
+
+/// From here on users have policies.
+const FEATURE_LEVEL: u32 = 12;
+
+pub(super) async fn require_level(client: &Client) -> Result<(), CliError> {
+    let level = client.status().await?.feature_level;
+    if level >= FEATURE_LEVEL {
+        return Ok(());
+    }
+    let message = format!("--iam needs feature level {FEATURE_LEVEL}, and the cluster is at {level}");
+    let remedy = ": finish the upgrade of all servers, then run `dfsctl cluster feature-level raise`";
+    let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
+    Err(error.with_remedy(remedy, [Step::new("raise_feature_level", &[])]).into())
+}
 
 pub(super) async fn directory(client: &Client) -> Result<Directory, CliError> {
     let now_unix_ms = SystemClock::new().unix_millis();
@@ -16,70 +31,158 @@ pub(super) async fn directory(client: &Client) -> Result<Directory, CliError> {
     for user in directory.principals.iter().filter(|principal| !principal.group) {
         let keys = client.s3_keys(&user.name).await?.into_iter();
         for key in keys.filter(|key| key.expires_unix_ms == 0 || key.expires_unix_ms > now_unix_ms) {
-            directory.keys.insert(key.access_key, KeyHolder { user: key.user, label: key.label });
+            directory.keys.insert(key.access_key.clone(), key);
         }
+    }
+    for policy in client.iam_policies().await? {
+        directory.policies.push(client.iam_policy(&policy.name).await?);
     }
     Ok(directory)
 }
 
-/// Afterwards the plan has only users and keys that exist.
-pub(super) async fn create(
+/// The plan's policies must exist. Afterwards the plan has only users and keys that exist.
+pub(super) async fn apply(
     client: &Client,
     plan: &mut IamPlan,
     remarks: &mut Remarks,
 ) -> Result<(), CliError> {
-    for group in plan.groups.iter().filter(|group| !group.exists) {
-        client.create_group(&group.name).await?;
+    for user in &plan.users {
+        if let Some(here) = &user.here {
+            narrow(client, user, here, remarks).await?;
+        }
+    }
+    for group in &plan.groups {
+        if !group.exists {
+            client.create_group(&group.name).await?;
+        }
+        attach(client, &group.name, &group.attachments).await?;
     }
     for user in &mut plan.users {
-        if !user.exists {
-            create_user(client, user).await?;
-        }
-        import_keys(client, user, remarks).await?;
-        if !user.exists && user.account.keys.is_empty() {
+        give_rights(client, user, remarks).await?;
+        add_keys(client, user, remarks).await?;
+        if user.here.is_none() && user.account.keys.is_empty() {
             client.remove_principal(&user.name).await?;
         }
     }
-    plan.users.retain(|user| user.exists || !user.account.keys.is_empty());
+    plan.users.retain(|user| user.here.is_some() || !user.account.keys.is_empty());
     Ok(())
 }
 
-async fn create_user(client: &Client, user: &PlannedUser) -> Result<(), CliError> {
-    let created = client.create_principal(&user.name, v1::Role::User).await?;
-    // Its first API key, which nobody is given.
-    client.revoke_api_key(&created.principal_id).await?;
-    if user.account.disabled {
+/// Empty: the user has the same name here.
+fn aws_username(user: &PlannedUser) -> &str {
+    if user.account.username == user.name { "" } else { &user.account.username }
+}
+
+/// At least a millisecond, because 0 means that the key never expires.
+fn lifetime_ms(key: &KeyPair) -> u64 {
+    let left_ms = |end: u64| end.saturating_sub(SystemClock::new().unix_millis());
+    key.expires_unix_ms.map_or(0, |end| left_ms(end).clamp(1, MAX_CREDENTIAL_LIFETIME_MS))
+}
+
+/// What must hold for an existing user before it gets policies.
+async fn narrow(
+    client: &Client,
+    user: &PlannedUser,
+    here: &v1::PrincipalInfo,
+    remarks: &mut Remarks,
+) -> Result<(), CliError> {
+    if user.account.disabled && !here.disabled {
         client.set_principal(&user.name, None, Some(true)).await?;
     }
-    for group in &user.groups {
-        client.set_membership(group, &user.name, true).await?;
+    if here.aws_username != aws_username(user) {
+        let is_managed = here.managed && here.role() != v1::Role::Admin;
+        client.set_managed_user(&user.name, is_managed, Some(aws_username(user))).await?;
+    }
+    for key in user.account.keys.iter().filter(|key| key.exists) {
+        let (what, pair) =
+            (format!("key {}", key.access_key), (key.access_key.as_str(), key.secret_key.as_str()));
+        match client.replace_s3_key(&user.name, pair, lifetime_ms(key), &key.document).await {
+            Ok(_) => {}
+            Err(error) if error.code == ErrorCode::NotFound => remarks.note(what, ENDED_HERE),
+            Err(error) if error.reason() == "malformed_policy" => {
+                client.replace_s3_key(&user.name, pair, lifetime_ms(key), ALLOWS_NOTHING).await?;
+                remarks.leave_out(what, format!("may do nothing here: {}", error.message));
+            }
+            Err(error) => return Err(error.into()),
+        }
     }
     Ok(())
 }
 
-async fn import_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
-    // A restricted key cannot create buckets, even if it has all actions.
-    let actions = if user.account.creates_buckets() { 0 } else { Actions::ALL.bits() };
+/// A policy that goes may have a Deny, so it stays until the new ones are attached, if there is space for both.
+async fn attach(client: &Client, holder: &str, changes: &Attachments) -> Result<(), CliError> {
+    let mut going = changes.detach.iter();
+    for name in &changes.attach {
+        while let Err(error) = client.attach_iam_policy(name, holder, true).await {
+            let other =
+                (error.code == ErrorCode::LimitExceeded).then(|| going.next()).flatten().ok_or(error)?;
+            client.attach_iam_policy(other, holder, false).await?;
+        }
+    }
+    for name in going {
+        client.attach_iam_policy(name, holder, false).await?;
+    }
+    Ok(())
+}
+
+async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
+    if user.here.is_none() {
+        let created = client.create_principal(&user.name, v1::Role::User).await?;
+        // Its first API key, which nobody is given.
+        client.revoke_api_key(&created.principal_id).await?;
+        if user.account.disabled {
+            client.set_principal(&user.name, None, Some(true)).await?;
+        }
+    }
+    attach(client, &user.name, &user.attachments).await?;
+    for group in
+        user.groups.iter().filter(|name| user.here.as_ref().is_none_or(|here| !here.groups.contains(name)))
+    {
+        client.set_membership(group, &user.name, true).await?;
+    }
+    for group in &user.leaves {
+        client.set_membership(group, &user.name, false).await?;
+    }
+    if user.here.as_ref().is_none_or(|here| !here.managed) {
+        match client.set_managed_user(&user.name, true, Some(aws_username(user))).await {
+            Ok(_) => {}
+            Err(error) if error.code == ErrorCode::FailedPrecondition && user.here.is_some() => {
+                remarks.note(
+                    format!("user {}", user.name),
+                    format!("keeps its role and buckets: {}", error.message),
+                );
+            }
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+const ENDED_HERE: &str = "was imported before and has ended here, so it does not come back";
+
+async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
     for key in std::mem::take(&mut user.account.keys) {
-        let what = format!("key {}", key.access_key);
-        let left_ms = key.expires_unix_ms.map(|end| end.saturating_sub(SystemClock::new().unix_millis()));
-        if left_ms == Some(0) {
-            remarks.note(what, "has expired, and is not imported");
+        if key.exists {
+            user.account.keys.push(key);
             continue;
         }
         let options = ApiKeyOptions {
             user: user.name.clone(),
             label: user.label.clone(),
-            lifetime_ms: left_ms.unwrap_or(0).min(MAX_CREDENTIAL_LIFETIME_MS),
-            actions,
+            lifetime_ms: lifetime_ms(&key),
             ..Default::default()
         };
-        let pair = Some((key.access_key.clone(), key.secret_key.clone()));
-        match client.create_s3_key_with(&options, &S3KeyOptions { pair, ..Default::default() }, "").await {
+        let created = if key.document.is_empty() {
+            let pair = Some((key.access_key.clone(), key.secret_key.clone()));
+            client.create_s3_key_with(&options, &S3KeyOptions { pair, ..Default::default() }, "").await
+        } else {
+            let pair = Some((key.access_key.as_str(), key.secret_key.as_str()));
+            client.create_s3_key_with_policy(&options, &key.document, pair, "").await
+        };
+        let what = format!("key {}", key.access_key);
+        match created {
             Ok(_) => user.account.keys.push(key),
-            Err(error) if error.code == ErrorCode::AlreadyExists => {
-                remarks.note(what, "was imported before and has ended here, so it does not come back");
-            }
+            Err(error) if error.code == ErrorCode::AlreadyExists => remarks.note(what, ENDED_HERE),
             Err(error) if matches!(error.code, ErrorCode::InvalidArgument | ErrorCode::LimitExceeded) => {
                 remarks.leave_out(what, error.message);
             }

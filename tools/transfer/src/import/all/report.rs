@@ -8,7 +8,7 @@ use tool_kit::{CliError, format};
 use super::buckets::State;
 use super::{PlannedBucket, ServerImport};
 use crate::import::ImportReport;
-use crate::import::iam::{BucketGrants, Gaps};
+use crate::import::iam::{IamPlan, PlannedUser};
 use crate::import::remarks::{Remark, Remarks, some_of};
 
 #[derive(Serialize, Default)]
@@ -19,6 +19,7 @@ pub struct ServerReport {
     buckets: Vec<BucketLine>,
     users: Vec<UserLine>,
     groups: Vec<GroupLine>,
+    policies: Vec<PolicyLine>,
     #[serde(flatten)]
     remarks: Remarks,
     failed: Vec<Failure>,
@@ -43,7 +44,9 @@ struct BucketLine {
     cors_rules: usize,
     source_statements: usize,
     public: bool,
+    /// Imported users and groups that have a share of the level `manage`.
     managers: Vec<String>,
+    /// Those whose policies allow something there.
     users: Vec<String>,
     #[serde(skip)]
     is_pending: bool,
@@ -67,6 +70,14 @@ struct GroupLine {
     name: String,
     exists: bool,
     members: Vec<String>,
+    policies: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct PolicyLine {
+    source: String,
+    name: String,
+    exists: bool,
 }
 
 impl ServerImport<'_> {
@@ -79,61 +90,55 @@ impl ServerImport<'_> {
             let error = CliError { exit: error.exit, code: error.code, message, hint, advice: None };
             report.fail(Failure::new(format!("s3://{source}"), error));
         }
-        let users = self.iam.as_ref().map_or(&[][..], |iam| iam.users.as_slice());
-        let mut gaps = Gaps::default();
-        for bucket in &self.buckets {
-            if bucket.is_pending() {
-                let grants = self.grants(bucket, &mut gaps).unwrap_or_default();
-                if grants.turns_acls_off {
-                    let why = "gets BucketOwnerEnforced, which refuses ACL headers: a user could otherwise read uploads where it may only write";
-                    report.remarks.note(format!("bucket {}", bucket.importer.bucket), why);
-                }
-                report.buckets.push(bucket_line(bucket, grants));
-                continue;
-            }
-            let grants = self.grants(bucket, &mut Gaps::default()).unwrap_or_default();
-            let is_granted = |name: &String| grants.managers.contains(name) || grants.users.contains(name);
-            let newcomers = users.iter().filter(|user| !user.exists);
-            let missing =
-                newcomers.filter(|user| is_granted(&user.name) || user.groups.iter().any(is_granted));
-            let missing = some_of(missing.map(|user| &user.name));
-            if !missing.is_empty() {
-                let why = format!(
-                    "its import is finished, so {missing} get no rights from it: pass --reopen, then finish again"
-                );
-                report.remarks.leave_out(format!("bucket {}", bucket.importer.bucket), why);
-            }
-            report.buckets.push(bucket_line(bucket, BucketGrants::default()));
+        report.buckets.extend(self.buckets.iter().map(bucket_line));
+        let Some(iam) = &self.iam else { return report };
+        self.describe_reach(iam, &mut report.remarks);
+        report.users.extend(iam.users.iter().map(|user| user_line(iam, user)));
+        for line in &mut report.buckets {
+            line.managers = self.managers(iam, &line.bucket);
         }
-        gaps.report(&mut report.remarks);
-        report.users.extend(users.iter().map(|user| UserLine {
-            source: user.account.source.clone(),
-            name: user.name.clone(),
-            exists: user.exists,
-            disabled: user.account.disabled,
-            creates_buckets: user.account.creates_buckets(),
-            access_keys: user.account.keys.iter().map(|key| key.access_key.clone()).collect(),
-            policies:
-                user.account.policies.iter().chain(&user.account.limit).map(|one| one.name.clone()).collect(),
-        }));
-        report.groups.extend(self.iam.iter().flat_map(|iam| &iam.groups).map(|group| {
+        for user in &iam.users {
+            let policies: Vec<_> = iam.policies_of(user).collect();
+            for line in report.buckets.iter_mut().filter(|line| self.is_reachable(iam, &line.bucket)) {
+                if policies.iter().any(|policy| policy.names_bucket(&line.bucket, &user.account.username)) {
+                    line.users.push(user.name.clone());
+                }
+            }
+        }
+        report.groups.extend(iam.groups.iter().map(|group| {
+            let members = iam.users.iter().filter(|user| user.groups.contains(&group.name));
             GroupLine {
-                source: group.account.source.clone(),
+                source: group.source.clone(),
                 name: group.name.clone(),
                 exists: group.exists,
-                members: users
-                    .iter()
-                    .filter(|user| user.groups.contains(&group.name))
-                    .map(|user| user.name.clone())
-                    .collect(),
+                members: members.map(|user| user.name.clone()).collect(),
+                policies: group.attachments.wanted.clone(),
             }
+        }));
+        report.policies.extend(iam.policies.iter().map(|policy| PolicyLine {
+            source: policy.source.trim_start_matches(',').to_owned(),
+            name: policy.name.clone(),
+            exists: policy.stored.is_some(),
         }));
         report
     }
 }
 
-fn bucket_line(bucket: &PlannedBucket<'_>, grants: BucketGrants) -> BucketLine {
-    let PlannedBucket { importer, state, settings } = bucket;
+fn user_line(iam: &IamPlan, user: &PlannedUser) -> UserLine {
+    let new_keys = user.account.keys.iter().filter(|key| !key.exists);
+    UserLine {
+        source: user.account.source.clone(),
+        name: user.name.clone(),
+        exists: user.here.is_some(),
+        disabled: user.account.disabled,
+        creates_buckets: iam.policies_of(user).any(|policy| policy.creates_buckets()),
+        access_keys: new_keys.map(|key| key.access_key.clone()).collect(),
+        policies: iam.policies_of(user).map(|policy| policy.name.clone()).collect(),
+    }
+}
+
+fn bucket_line(bucket: &PlannedBucket<'_>) -> BucketLine {
+    let PlannedBucket { importer, state, settings, .. } = bucket;
     BucketLine {
         source: importer.source.name.clone(),
         bucket: importer.bucket.clone(),
@@ -145,8 +150,8 @@ fn bucket_line(bucket: &PlannedBucket<'_>, grants: BucketGrants) -> BucketLine {
         cors_rules: settings.cors.len(),
         source_statements: settings.statements.len(),
         public: bucket.is_pending() && settings.is_public(),
-        managers: grants.managers,
-        users: grants.users,
+        managers: Vec::new(),
+        users: Vec::new(),
         is_pending: bucket.is_pending(),
     }
 }
@@ -194,9 +199,9 @@ impl ServerReport {
                 counted("statements from its policy", one.source_statements),
                 (one.public, "PUBLIC".to_owned()),
                 listed("managed by", &one.managers),
-                listed("some rights for", &one.users),
+                listed("rights for", &one.users),
             ];
-            let done = [(true, "finished earlier, and stays as it is".to_owned())];
+            let done = [(true, "finished earlier".to_owned()), listed("rights for", &one.users)];
             lines.push(line(
                 named("bucket", &one.source, &one.bucket),
                 if one.is_pending { &parts[..] } else { &done[..] },
@@ -204,7 +209,7 @@ impl ServerReport {
         }
         for one in &self.users {
             let parts = [
-                (one.exists, "imported earlier".to_owned()),
+                (one.exists, "imported earlier, and its keys get the source's secrets".to_owned()),
                 (one.disabled, "disabled".to_owned()),
                 listed("keys", &one.access_keys),
                 listed("policies", &one.policies),
@@ -213,8 +218,18 @@ impl ServerReport {
             lines.push(line(named("user", &one.source, &one.name), &parts));
         }
         for one in &self.groups {
-            let parts = [(one.exists, "imported earlier".to_owned()), listed("members", &one.members)];
+            let parts = [
+                (one.exists, "imported earlier".to_owned()),
+                listed("members", &one.members),
+                listed("policies", &one.policies),
+            ];
             lines.push(line(named("group", &one.source, &one.name), &parts));
+        }
+        for one in &self.policies {
+            lines.push(line(
+                named("policy", &one.source, &one.name),
+                &[(one.exists, "imported earlier".to_owned())],
+            ));
         }
         lines.join("\n") + &self.remarks_text()
     }

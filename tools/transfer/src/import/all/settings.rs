@@ -1,42 +1,31 @@
 //! A bucket's lifecycle rules, CORS rules and policy. They are read for the plan, and set by `finish`.
 
-use dfs_client::ErrorCode;
 use dfs_client::v1::{self, AccessSetting};
-use dfs_types::Actions;
+use dfs_client::{DfsError, ErrorCode};
 use s3_protocol::xml::Element;
 use s3_protocol::{cors_rules, lifecycle_rules};
 use serde_json::{Value, json};
 use tool_kit::CliError;
 
 use crate::import::Importer;
-use crate::import::iam::{
-    ANONYMOUS_SID, BucketGrants, EarlierWriters, USERS_SID, anonymous_statements, is_for_everyone,
-    statements_of,
-};
+use crate::import::iam::{ANONYMOUS_SID, anonymous_statements, is_for_everyone, statements_of};
 use crate::import::remarks::Remarks;
 use crate::import::source::unreadable;
 
 #[derive(Default)]
 pub struct BucketSettings {
-    is_minio: bool,
     pub(super) object_lock: bool,
     pub(super) tags: usize,
     pub(super) lifecycle: Vec<v1::LifecycleRule>,
     pub(super) cors: Vec<v1::CorsRule>,
     /// What is taken of the source's bucket policy.
     pub(super) statements: Vec<Value>,
-    pub(super) writers: EarlierWriters,
 }
 
 impl BucketSettings {
-    pub(super) async fn read(
-        importer: &Importer<'_>,
-        is_minio: bool,
-        remarks: &mut Remarks,
-    ) -> Result<Self, CliError> {
+    pub(super) async fn read(importer: &Importer<'_>, remarks: &mut Remarks) -> Result<Self, CliError> {
         let Importer { source, client, bucket, .. } = importer;
         let mut settings = Self {
-            is_minio,
             object_lock: source.object_lock().await?.is_some(),
             tags: source.tags(None).await?.len(),
             ..Self::default()
@@ -52,13 +41,12 @@ impl BucketSettings {
         }
         let policy = source.setting("policy").await?;
         if !policy.is_empty() {
-            settings.statements = statements(importer, is_minio, &policy, remarks)?;
+            settings.statements = statements(importer, &policy, remarks)?;
         }
         match client.bucket(bucket).await {
             Err(error) if error.code == ErrorCode::BucketNotFound => return Ok(settings),
             found => found?,
         };
-        settings.writers = EarlierWriters::read(statements_of(&stored_policy(importer).await?));
         let kept = "the bucket here has others, and keeps them";
         if yields(&mut settings.lifecycle, &client.lifecycle(bucket).await?) {
             remarks.note(what("lifecycle rules"), kept);
@@ -73,79 +61,44 @@ impl BucketSettings {
         self.statements.iter().any(|statement| statement["Effect"] == "Allow" && is_for_everyone(statement))
     }
 
-    /// Lifecycle rules wait until the import has ended. `grants` is None if users are not imported.
-    pub async fn apply(
-        &self,
-        importer: &Importer<'_>,
-        grants: Option<&BucketGrants>,
-    ) -> Result<(), CliError> {
+    /// Lifecycle rules wait until the import has ended.
+    pub async fn apply(&self, importer: &Importer<'_>) -> Result<(), CliError> {
         let Importer { client, bucket, .. } = importer;
-        let failed = |setting: &'static str| {
-            move |error: dfs_client::DfsError| {
-                let error = CliError::from(error);
-                CliError { message: format!("setting its {setting}: {}", error.message), ..error }
-            }
-        };
         if !self.cors.is_empty() {
             client.set_cors(bucket, &self.cors).await.map_err(failed("CORS rules"))?;
         }
         if !self.lifecycle.is_empty() {
             client.set_lifecycle(bucket, &self.lifecycle).await.map_err(failed("lifecycle rules"))?;
         }
-        if self.is_minio {
-            confine_acls(importer, grants.is_some_and(|grants| grants.turns_acls_off)).await?;
-        }
-        let stored = stored_policy(importer).await?;
-        let users = grants.map(|grants| (USERS_SID, grants.statements.as_slice()));
-        let anonymous = (self.is_minio && importer.options.with_access).then_some(ANONYMOUS_SID);
-        let replaced: Vec<&str> = users.map(|(sid, _)| sid).into_iter().chain(anonymous).collect();
-        let added = [self.statements.as_slice(), users.unwrap_or_default().1].concat();
-        let statements = merged(statements_of(&stored), &replaced, added);
-        if statements != statements_of(&stored) {
-            let document = json!({"Version": "2012-10-17", "Statement": statements});
-            let request = v1::SetBucketAccessRequest {
-                name: bucket.clone(),
-                setting: AccessSetting::Policy.into(),
-                policy: if statements.is_empty() { String::new() } else { document.to_string() },
-                ..Default::default()
-            };
-            client.set_bucket_access(request).await.map_err(failed("policy"))?;
-        }
-        for manager in grants.into_iter().flat_map(|grants| &grants.managers) {
-            client.share_bucket(bucket, manager, Actions::ALL.bits()).await.map_err(failed("shares"))?;
-        }
-        Ok(())
+        let replaces = importer.source.is_minio && importer.options.with_access;
+        let replaced: &[&str] = if replaces { &[ANONYMOUS_SID] } else { &[] };
+        change_policy(importer, |stored| merged(stored, replaced, self.statements.clone())).await
     }
 }
 
-/// MinIO ignores ACL headers. An application that has always sent `public-read` must not begin to publish its uploads.
-async fn confine_acls(importer: &Importer<'_>, turns_off: bool) -> Result<(), CliError> {
-    let Importer { client, bucket, .. } = importer;
-    let request = |setting: AccessSetting| v1::SetBucketAccessRequest {
-        name: bucket.clone(),
-        setting: setting.into(),
-        ..Default::default()
-    };
-    let block =
-        client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?.block.unwrap_or_default();
-    // After a first finish, the operator may have lifted it.
-    if client.bucket(bucket).await?.import.is_none_or(|import| import.finished_unix_ms == 0) {
-        let block = Some(v1::PublicAccessBlock { ignore_lists: true, ..block });
-        client
-            .set_bucket_access(v1::SetBucketAccessRequest {
-                block,
-                ..request(AccessSetting::PublicAccessBlock)
-            })
-            .await?;
+fn failed(setting: &'static str) -> impl Fn(DfsError) -> CliError {
+    move |error| {
+        let error = CliError::from(error);
+        CliError { message: format!("setting its {setting}: {}", error.message), ..error }
     }
-    if turns_off {
-        let ownership = v1::ObjectOwnership::BucketOwnerEnforced.into();
-        client
-            .set_bucket_access(v1::SetBucketAccessRequest {
-                ownership,
-                ..request(AccessSetting::ObjectOwnership)
-            })
-            .await?;
+}
+
+/// `change` gets the statements of the bucket's policy here.
+pub(super) async fn change_policy(
+    importer: &Importer<'_>,
+    change: impl FnOnce(&[Value]) -> Vec<Value>,
+) -> Result<(), CliError> {
+    let stored = stored_policy(importer).await?;
+    let statements = change(statements_of(&stored));
+    if statements != statements_of(&stored) {
+        let document = json!({"Version": "2012-10-17", "Statement": statements});
+        let request = v1::SetBucketAccessRequest {
+            name: importer.bucket.clone(),
+            setting: AccessSetting::Policy.into(),
+            policy: if statements.is_empty() { String::new() } else { document.to_string() },
+            ..Default::default()
+        };
+        importer.client.set_bucket_access(request).await.map_err(failed("policy"))?;
     }
     Ok(())
 }
@@ -203,20 +156,15 @@ fn lifecycle(mut document: Element, bucket: &str, remarks: &mut Remarks) -> Vec<
 }
 
 /// Without `--with-access`, nothing that lets anybody in.
-fn statements(
-    importer: &Importer<'_>,
-    is_minio: bool,
-    policy: &str,
-    remarks: &mut Remarks,
-) -> Result<Vec<Value>, CliError> {
+fn statements(importer: &Importer<'_>, policy: &str, remarks: &mut Remarks) -> Result<Vec<Value>, CliError> {
     let Importer { source, bucket, options, .. } = importer;
-    if is_minio && options.with_access {
+    if source.is_minio && options.with_access {
         return Ok(anonymous_statements(&document(policy)?, &source.name, bucket, remarks));
     }
     let mut statements = statements_of(&document(&source.renamed_in(policy, bucket))?).to_vec();
     let count = statements.len();
     // At MinIO a Deny concerns only anonymous callers, who then have no access anyway.
-    let forbids = |one: &Value| !is_minio && one["Effect"] == "Deny" && is_for_everyone(one);
+    let forbids = |one: &Value| !source.is_minio && one["Effect"] == "Deny" && is_for_everyone(one);
     statements.retain(|statement| options.with_access || forbids(statement));
     if statements.len() < count {
         let why = "what it says about anonymous callers or other accounts is taken only with --with-access";
@@ -262,9 +210,9 @@ mod tests {
 
     #[test]
     fn a_second_run_replaces_only_its_own_statements() {
-        let stored = ["Mine", "Public", "ImportedUsers1"].map(|sid| json!({"Sid": sid}));
-        let added = ["Public", "ImportedUsers2"].map(|sid| json!({"Sid": sid}));
-        assert_eq!(merged(&stored, &[USERS_SID], added.to_vec()), [&stored[..1], &added[..]].concat());
+        let stored = ["Mine", "Public", "ImportedAnonymous1"].map(|sid| json!({"Sid": sid}));
+        let added = ["Public", "ImportedAnonymous2"].map(|sid| json!({"Sid": sid}));
+        assert_eq!(merged(&stored, &[ANONYMOUS_SID], added.to_vec()), [&stored[..1], &added[..]].concat());
         assert_eq!(merged(&stored, &[], Vec::new()), stored);
     }
 }

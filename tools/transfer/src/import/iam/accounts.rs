@@ -1,43 +1,57 @@
-//! Who has which keys and policies at MinIO. Keys with equal rights form one account, which becomes one user.
+//! Who has which keys and policies at MinIO. A user with its service accounts is one account, which becomes one user.
 
 use std::collections::BTreeMap;
 
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use s3_protocol::dates;
+use s3_protocol::minio_policy::Renames;
 use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::bucket_policy::statements_of;
 use super::export::{IamExport, Mapping, ServiceAccount};
-use super::policy::{Policy, statements_of};
+use super::policies::{ALLOWS_NOTHING, OF_ROOT, translated};
 use crate::import::remarks::Remarks;
 
 #[derive(Clone, Default)]
 pub struct Account {
-    /// The user's name, or the access key of a service account with a policy of its own.
+    /// The name of the user or group, or the access key of a service account that has a user of its own here.
     pub source: String,
     /// What `${aws:username}` stands for. For a service account it is the parent.
     pub username: String,
     pub disabled: bool,
     pub groups: Vec<String>,
-    /// With those of its groups.
-    pub policies: Vec<Policy>,
-    /// A service account's own policy. A request needs it and one of the others.
-    pub limit: Option<Policy>,
+    /// Without those of its groups.
+    pub policies: Vec<String>,
+    /// When its policies or groups last changed, by MinIO's clock.
+    pub changed_unix_ms: u64,
     pub keys: Vec<KeyPair>,
 }
 
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct KeyPair {
     pub access_key: String,
     pub secret_key: Zeroizing<String>,
     pub expires_unix_ms: Option<u64>,
+    /// Of the policy that narrows it. Empty: it has none.
+    pub document: String,
+    /// Why it does not work at the source.
+    pub ended: Option<&'static str>,
+    /// An earlier run has imported it.
+    pub exists: bool,
+}
+
+fn time(text: Option<&String>) -> u64 {
+    text.and_then(|text| dates::read_iso(text)).unwrap_or(0)
 }
 
 impl IamExport {
-    /// `signing_key` is the access key that the source has accepted from us. If the export lacks it, it is the root user's.
+    /// `has_own_user` knows the service accounts to which imports up to 1.0.0-rc.1 gave a user. A key cannot change its user.
     pub(super) fn accounts(
         &self,
         signing_key: &str,
+        has_own_user: &dyn Fn(&str) -> bool,
+        renames: &Renames,
         now_unix_ms: u64,
         remarks: &mut Remarks,
     ) -> Vec<Account> {
@@ -46,38 +60,34 @@ impl IamExport {
             let mut account = self.user(name, remarks);
             account.disabled = !user.status.is_enabled();
             let secret_key = user.secret_key.0.clone();
-            account.keys.push(KeyPair { access_key: name.clone(), secret_key, expires_unix_ms: None });
+            account.keys.push(KeyPair { access_key: name.clone(), secret_key, ..KeyPair::default() });
             users.insert(name.as_str(), account);
         }
         if !self.users.contains_key(signing_key) && !self.service_accounts.contains_key(signing_key) {
-            let all =
-                json!({"Statement": {"Effect": "Allow", "Action": "s3:*", "Resource": "arn:aws:s3:::*"}});
-            let policies = vec![Policy::read("of the root user", &all)];
+            let policies = vec![OF_ROOT.to_owned()];
             users.insert(signing_key, Account { policies, ..Account::named(signing_key) });
         }
-        let mut limited = Vec::new();
+        let mut separate = Vec::new();
         for (access_key, service) in &self.service_accounts {
-            let Some(key) = usable_key(access_key, service, now_unix_ms, remarks) else { continue };
+            let Some(key) = key_of(access_key, service, renames, now_unix_ms, remarks) else { continue };
             let Some(parent) = users.get_mut(service.parent.as_str()) else {
                 let why = format!(
                     "its parent {} is not in the export. If that is the root user, put the root key into --s3-credentials",
                     service.parent
                 );
-                remarks.leave_out(format!("key {access_key}"), why);
+                match key.ended {
+                    Some(ended) => remarks.note(format!("key {access_key}"), ended),
+                    None => remarks.leave_out(format!("key {access_key}"), why),
+                }
                 continue;
             };
-            match own_policy(access_key, service) {
-                None => parent.keys.push(key),
-                limit => limited.push(Account {
-                    source: access_key.clone(),
-                    groups: Vec::new(),
-                    limit,
-                    keys: vec![key],
-                    ..parent.clone()
-                }),
+            if has_own_user(access_key) {
+                separate.push(Account { source: access_key.clone(), keys: vec![key], ..parent.clone() });
+            } else {
+                parent.keys.push(key);
             }
         }
-        let mut accounts: Vec<Account> = users.into_values().chain(limited).collect();
+        let mut accounts: Vec<Account> = users.into_values().chain(separate).collect();
         for account in &mut accounts {
             account.keys.retain(|key| {
                 let form = check_access_key(&key.access_key).and(check_secret_key(&key.secret_key));
@@ -89,22 +99,27 @@ impl IamExport {
 
     /// A group, as an account without keys. A disabled one has no policies.
     pub(super) fn group(&self, name: &str, remarks: &mut Remarks) -> Account {
-        let is_enabled = self.groups.get(name).is_some_and(|group| group.status.is_enabled());
-        let policies = self.attached(self.group_policies.get(name).filter(|_| is_enabled), remarks);
-        Account { source: name.to_owned(), policies, ..Account::default() }
+        let (group, mapping) = (self.groups.get(name), self.group_policies.get(name));
+        let disabled = !group.is_some_and(|group| group.status.is_enabled());
+        let changed_unix_ms = time(group.and_then(|one| one.updated_at.as_ref()))
+            .max(time(mapping.and_then(|one| one.updated_at.as_ref())));
+        let policies = self.attached(mapping.filter(|_| !disabled), remarks);
+        Account { source: name.to_owned(), disabled, policies, changed_unix_ms, ..Account::default() }
     }
 
     fn user(&self, name: &str, remarks: &mut Remarks) -> Account {
-        let mut account = Account::named(name);
-        account.policies = self.attached(self.user_policies.get(name), remarks);
+        let (mut account, mapping) = (Account::named(name), self.user_policies.get(name));
+        account.policies = self.attached(mapping, remarks);
+        account.changed_unix_ms = time(mapping.and_then(|one| one.updated_at.as_ref()));
         let mut is_locked_out = false;
         for (group_name, group) in &self.groups {
             if !group.members.iter().flatten().any(|member| member == name) {
                 continue;
             }
+            let group = self.group(group_name, remarks);
             account.groups.push(group_name.clone());
-            account.policies.extend(self.group(group_name, remarks).policies);
-            if !group.status.is_enabled() {
+            account.changed_unix_ms = account.changed_unix_ms.max(group.changed_unix_ms);
+            if group.disabled {
                 is_locked_out = true;
                 let why = format!(
                     "gets no rights: MinIO refuses all to a member of the disabled group {group_name}"
@@ -114,20 +129,23 @@ impl IamExport {
         }
         if is_locked_out {
             account.policies.clear();
+            account.groups.clear();
         }
         account
     }
 
-    fn attached(&self, mapping: Option<&Mapping>, remarks: &mut Remarks) -> Vec<Policy> {
+    fn attached(&self, mapping: Option<&Mapping>, remarks: &mut Remarks) -> Vec<String> {
         let names = mapping.into_iter().flat_map(|mapping| mapping.policy.split(',')).map(str::trim);
         let mut policies = Vec::new();
         for name in names.filter(|name| !name.is_empty()) {
-            match self.policies.get(name) {
-                Some(document) => policies.push(Policy::read(name, document)),
-                None => remarks
-                    .note(format!("policy {name}"), "is attached but does not exist, so it has no effect"),
+            if self.policies.contains_key(name) {
+                policies.push(name.to_owned());
+            } else {
+                remarks.note(format!("policy {name}"), "is attached but does not exist, so it has no effect");
             }
         }
+        policies.sort();
+        policies.dedup();
         policies
     }
 }
@@ -138,42 +156,52 @@ impl Account {
     }
 }
 
-fn usable_key(
+fn key_of(
     access_key: &str,
     service: &ServiceAccount,
+    renames: &Renames,
     now_unix_ms: u64,
     remarks: &mut Remarks,
 ) -> Option<KeyPair> {
-    let what = format!("key {access_key}");
-    if !service.status.is_enabled() {
-        remarks.note(what, "is disabled, and is not imported");
-        return None;
-    }
     let expires_unix_ms = match service.expiration.as_deref() {
         // MinIO's two ways to say never.
         None | Some("1970-01-01T00:00:00Z" | "0001-01-01T00:00:00Z") => None,
-        Some(text) => match dates::read_iso(text) {
-            Some(end) if end > now_unix_ms => Some(end),
-            Some(_) => {
-                remarks.note(what, "has expired, and is not imported");
-                return None;
+        Some(text) => {
+            let end = dates::read_iso(text);
+            if end.is_none() {
+                remarks.leave_out(format!("key {access_key}"), "its expiry is not a time");
             }
-            None => {
-                remarks.leave_out(what, "its expiry is not a time");
-                return None;
-            }
-        },
+            Some(end?)
+        }
     };
-    Some(KeyPair {
-        access_key: access_key.to_owned(),
-        secret_key: service.secret_key.0.clone(),
-        expires_unix_ms,
-    })
+    let ended = if expires_unix_ms.is_some_and(|end| end <= now_unix_ms) {
+        Some("has expired at the source")
+    } else {
+        (!service.status.is_enabled()).then_some("is disabled at the source")
+    };
+    let document = match ended {
+        Some(_) => ALLOWS_NOTHING.to_owned(),
+        None => own_policy(access_key, service, renames, remarks),
+    };
+    let (access_key, secret_key) = (access_key.to_owned(), service.secret_key.0.clone());
+    Some(KeyPair { access_key, secret_key, expires_unix_ms, document, ended, exists: false })
 }
 
-/// None only if the export says that the key inherits. Releases of MinIO disagree about an empty policy, so it allows nothing.
-fn own_policy(access_key: &str, service: &ServiceAccount) -> Option<Policy> {
-    let is_empty = statements_of(&service.session_policy).is_empty();
-    let inherits = is_empty && service.claims["sa-policy"] == "inherited-policy";
-    (!inherits).then(|| Policy::read(&format!("of the key {access_key}"), &service.session_policy))
+/// Empty only if the export says that the key inherits.
+fn own_policy(
+    access_key: &str,
+    service: &ServiceAccount,
+    renames: &Renames,
+    remarks: &mut Remarks,
+) -> String {
+    let what = format!("policy of the key {access_key}");
+    if !statements_of(&service.session_policy).is_empty() {
+        let statements = translated(renames, &service.session_policy, (&what, true), remarks);
+        return json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+    }
+    if service.claims["sa-policy"] == "inherited-policy" {
+        return String::new();
+    }
+    remarks.leave_out(what, "is empty. Releases of MinIO disagree about that, so it allows nothing here");
+    ALLOWS_NOTHING.to_owned()
 }

@@ -33,9 +33,11 @@ pub(super) struct User {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Group {
     pub status: Status,
     pub members: Option<Vec<String>>,
+    pub updated_at: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -52,9 +54,11 @@ pub(super) struct ServiceAccount {
 }
 
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct Mapping {
     /// Names, separated by commas.
     pub policy: String,
+    pub updated_at: Option<String>,
 }
 
 #[derive(Deserialize)]

@@ -1,29 +1,26 @@
-//! Turns MinIO's users, groups and policies into users, shares and bucket policies. Nothing here does I/O.
+//! Plans which users, groups, keys and policies MinIO's become. Nothing here does I/O.
 //!
 //! `zip` and `export` read the file of `mc admin cluster iam export`, and `accounts` finds in it who has which keys and
-//! policies. `policy` reduces a policy to the rules of one bucket, with `actions` and `pattern`. `rights` combines the rules of
-//! an account, `writer_acl` denies what ACLs would add, and `statements` writes them as a bucket policy. `plan` chooses the
-//! names here, and `grants` says what each bucket gets.
-//!
-//! An Allow is only ever narrowed, and a Deny only ever widened. Either leaves a [`policy::Gap`], which the report names.
+//! policies. `directory` is what the cluster has. `plan` chooses the users and groups here, `policies` the policies, and
+//! `attachments` what a later run may change. `bucket_policy` has the statements that an import writes or removes.
 
 mod accounts;
-mod actions;
+mod attachments;
+mod bucket_policy;
+mod directory;
 mod export;
-mod grants;
-mod pattern;
 mod plan;
-mod policy;
-mod rights;
-mod statements;
+mod policies;
 #[cfg(test)]
 mod tests;
-mod writer_acl;
 mod zip;
 
+pub(super) use accounts::KeyPair;
+pub(super) use attachments::Attachments;
+pub(super) use bucket_policy::{
+    ANONYMOUS_SID, anonymous_statements, is_for_everyone, statements_of, without_compiled,
+};
+pub(super) use directory::{Directory, Origin};
 pub use export::IamExport;
-pub(super) use grants::{BucketGrants, Gaps, anonymous_statements};
-pub(super) use plan::{Directory, IamPlan, KeyHolder, PlannedUser};
-pub(super) use policy::{is_for_everyone, statements_of};
-pub(super) use statements::{ANONYMOUS_SID, USERS_SID};
-pub(super) use writer_acl::EarlierWriters;
+pub(super) use plan::{IamPlan, PlannedUser};
+pub(super) use policies::{ALLOWS_NOTHING, PlannedPolicy};

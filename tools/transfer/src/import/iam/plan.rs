@@ -1,240 +1,302 @@
-//! Which users and groups the export becomes here.
-//!
-//! An equal name proves nothing. A user here is the source's only if it holds one of the account's access keys under the label
-//! that an import from this server gives it, and only administrators can import a key. A group is the source's only if it has
-//! members, all of whom are its members there. Anything else keeps its name and its rights, and the newcomer gets a number.
+//! Which users and groups the export becomes here, and how a later run changes them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use dfs_client::v1::PrincipalInfo;
-use dfs_types::limits::{MAX_GROUPS, MAX_PRINCIPAL_NAME_BYTES};
+use dfs_types::limits::MAX_GROUPS;
+use s3_protocol::minio_admin::valid_name;
+use s3_protocol::minio_policy::Renames;
 
 use super::accounts::Account;
+use super::attachments::Attachments;
+use super::directory::{Directory, Names, Origin, is_numbered};
 use super::export::IamExport;
+use super::policies::{PlannedPolicy, Policies};
 use crate::import::remarks::Remarks;
-
-/// What the cluster has.
-#[derive(Default)]
-pub struct Directory {
-    pub principals: Vec<PrincipalInfo>,
-    /// Those that have not expired, by access key.
-    pub keys: BTreeMap<String, KeyHolder>,
-}
-
-pub struct KeyHolder {
-    pub user: String,
-    pub label: String,
-}
 
 #[derive(Default)]
 pub struct IamPlan {
+    pub policies: Vec<PlannedPolicy>,
     pub users: Vec<PlannedUser>,
     pub groups: Vec<PlannedGroup>,
     /// The cluster's other users. An earlier run may have imported them.
-    pub(super) other_users: BTreeSet<String>,
+    other_users: BTreeSet<String>,
 }
 
+#[derive(Default)]
 pub struct PlannedUser {
-    /// With the keys that are not here yet.
     pub account: Account,
     pub name: String,
-    pub exists: bool,
+    /// As the cluster has it. None: it is new.
+    pub here: Option<PrincipalInfo>,
     /// Of its keys.
     pub label: String,
-    /// The groups that it is in, or joins if it is new.
+    /// The imported groups that it is in afterwards.
     pub groups: Vec<String>,
+    pub leaves: Vec<String>,
+    pub attachments: Attachments,
+    /// No run has given it policies. So it is new, or has its rights from shares and compiled statements.
+    is_fresh: bool,
 }
 
 pub struct PlannedGroup {
-    pub account: Account,
+    pub source: String,
     pub name: String,
     pub exists: bool,
+    pub attachments: Attachments,
 }
 
-/// The names that are taken.
-struct Names(BTreeSet<String>);
+struct Planner<'p> {
+    origin: &'p Origin,
+    here: &'p Directory,
+    names: Names,
+    /// The names that the source's groups ask for.
+    exported_groups: BTreeSet<String>,
+    policies: Policies<'p>,
+    remarks: &'p mut Remarks,
+}
 
 impl IamPlan {
-    /// `server` is the source's endpoint, and `buckets` are its buckets that are imported.
     pub fn new(
         export: &IamExport,
-        (server, signing_key): (&str, &str),
-        buckets: &[&str],
+        origin: &Origin,
         here: &Directory,
         now_unix_ms: u64,
         remarks: &mut Remarks,
     ) -> Self {
-        let taken = here.principals.iter().map(|principal| principal.name.as_str());
-        let mut names = Names(taken.chain(["everyone", "authenticated"]).map(str::to_owned).collect());
-        let mut accounts = export.accounts(signing_key, now_unix_ms, remarks);
+        let usernames = export.users.keys().chain([&origin.signing_key]).cloned().collect();
+        let renames = Renames { buckets: origin.buckets.clone(), usernames };
+        let has_own_user = |key: &str| here.keys.get(key).is_some_and(|info| info.label == origin.label(key));
+        let mut accounts =
+            export.accounts(&origin.signing_key, &has_own_user, &renames, now_unix_ms, remarks);
         // `Ann` must not take the name of `ann`.
-        accounts.sort_by_key(|account| wanted_name(account) != account.source);
+        accounts.sort_by_key(|account| valid_name(&account.source) != account.source);
+        let taken = here.principals.iter().map(|principal| principal.name.as_str());
+        let names = Names(taken.chain(["everyone", "authenticated"]).map(str::to_owned).collect());
+        let policies = Policies::new(export, origin, &renames, here);
+        let exported_groups = export.groups.keys().map(|name| valid_name(name)).collect();
+        let mut planner = Planner { origin, here, names, exported_groups, policies, remarks };
+
         let mut plan = Self::default();
-        for account in accounts {
-            plan.users.extend(plan_user(account, server, here, &mut names, remarks));
+        plan.users.extend(accounts.into_iter().filter_map(|account| planner.user(account)));
+        for name in export.groups.keys() {
+            let account = export.group(name, planner.remarks);
+            let group = planner.group(&account, &mut plan);
+            plan.groups.extend(group);
         }
-        let users = here.principals.iter().filter(|principal| !principal.group);
-        plan.other_users = users.map(|user| user.name.clone()).collect();
+        for user in &mut plan.users {
+            // It gets the policies of those groups that it does not join.
+            let mut sources = user.account.policies.clone();
+            for source in &user.account.groups {
+                let is_joined =
+                    |group: &PlannedGroup| group.source == *source && user.groups.contains(&group.name);
+                if !plan.groups.iter().any(is_joined) {
+                    sources.extend(export.group(source, planner.remarks).policies);
+                }
+            }
+            sources.sort();
+            sources.dedup();
+            let (holder, may_add) = (user.here.as_ref(), user.may_add());
+            user.attachments =
+                Attachments::plan(&sources, holder, may_add, &mut planner.policies, planner.remarks);
+        }
+        planner.policies.complete(planner.remarks);
+        planner.name_what_has_ended(export, &plan);
+        plan.policies = planner.policies.planned.into_values().collect();
+        plan.other_users =
+            here.principals.iter().filter(|one| !one.group).map(|one| one.name.clone()).collect();
         for user in &plan.users {
             plan.other_users.remove(&user.name);
-        }
-        let suffix = format!(" at {server}");
-        for (access_key, holder) in here.keys.iter().filter(|(_, holder)| holder.label.ends_with(&suffix)) {
-            let service = export.service_accounts.get(access_key);
-            if !export.users.contains_key(access_key)
-                && !service.is_some_and(|service| service.status.is_enabled())
-            {
-                let why = format!(
-                    "has ended at the source, and still works here: revoke it among the S3 keys of {}",
-                    holder.user
-                );
-                remarks.leave_out(format!("key {access_key}"), why);
-            }
-        }
-        for name in export.groups.keys() {
-            let group = export.group(name, remarks);
-            plan.add_group(group, buckets, here, &mut names, remarks);
         }
         plan
     }
 
-    fn add_group(
-        &mut self,
-        account: Account,
-        buckets: &[&str],
-        here: &Directory,
-        names: &mut Names,
-        remarks: &mut Remarks,
-    ) {
-        let (source, wanted) = (account.source.clone(), valid_name(&account.source));
-        let is_member = |user: &PlannedUser| user.account.groups.contains(&source);
-        let is_ours = |group: &&PrincipalInfo| {
-            let mut members =
-                here.principals.iter().filter(|user| user.groups.contains(&group.name)).peekable();
-            group.group
-                && is_numbered(&group.name, &wanted)
-                && !self.groups.iter().any(|planned| planned.name == group.name)
-                && members.peek().is_some()
-                && members
-                    .all(|member| self.users.iter().any(|user| user.name == member.name && is_member(user)))
-        };
-        let existing = here.principals.iter().find(is_ours).map(|group| group.name.clone());
-        let shared: Vec<&str> = buckets.iter().copied().filter(|bucket| account.manages(bucket)).collect();
-        let mut joining = Vec::new();
-        for user in self.users.iter_mut().filter(|user| !user.exists && is_member(user)) {
-            let why = if existing.is_some() {
-                "the group exists here, and may have more rights by now".to_owned()
-            } else if !shared.iter().all(|bucket| user.account.manages(bucket)) {
-                "the group may do more than the user".to_owned()
-            } else if user.groups.len() == MAX_GROUPS {
-                format!("a user has at most {MAX_GROUPS} groups")
-            } else {
-                joining.push(user);
-                continue;
-            };
-            remarks.note(
-                format!("user {}", user.account.source),
-                format!("gets its rights without joining {source}: {why}"),
-            );
-        }
-        if existing.is_none() && joining.is_empty() && names.0.contains(&wanted) {
-            return remarks.note(
-                format!("group {source}"),
-                format!("has no new members, and {wanted} here stays as it is"),
-            );
-        }
-        let exists = existing.is_some();
-        let name = existing.unwrap_or_else(|| names.take(&wanted));
-        for user in joining {
-            user.groups.push(name.clone());
-        }
-        self.groups.push(PlannedGroup { account, name, exists });
+    /// What the user has at the source, also through groups.
+    pub fn policies_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p PlannedPolicy> {
+        self.policies.iter().filter(move |policy| {
+            self.attachments_of(user).any(|attachments| attachments.wanted.contains(&policy.name))
+        })
+    }
+
+    /// Whether a user of the cluster would lose rights without the statements that an earlier release has compiled for it.
+    pub fn needs_statements(&self, name: &str) -> bool {
+        let user = self.users.iter().find(|user| user.name == name);
+        self.other_users.contains(name)
+            || user.is_some_and(|user| self.attachments_of(user).any(|one| one.is_incomplete))
+    }
+
+    fn attachments_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p Attachments> {
+        let groups = self.groups.iter().filter(move |group| user.groups.contains(&group.name));
+        groups.map(|group| &group.attachments).chain([&user.attachments])
     }
 }
 
-fn plan_user(
-    mut account: Account,
-    server: &str,
-    here: &Directory,
-    names: &mut Names,
-    remarks: &mut Remarks,
-) -> Option<PlannedUser> {
-    let label = format!("{} at {server}", account.source);
-    let mut owner = None;
-    account.keys.retain(|key| {
-        let Some(holder) = here.keys.get(&key.access_key) else { return true };
-        if holder.label == label {
-            owner = here.principals.iter().find(|user| user.name == holder.user);
-        } else {
-            let why =
-                format!("the user {} has this access key from elsewhere, and keeps its rights", holder.user);
-            remarks.leave_out(format!("key {}", key.access_key), why);
-        }
-        false
-    });
-    let (name, groups) = match owner {
-        Some(user) if account.disabled && !user.disabled => {
-            let why =
-                format!("is disabled at the source and not here: run `dfsctl user disable {}`", user.name);
-            remarks.leave_out(format!("user {}", account.source), why);
+impl PlannedUser {
+    fn may_add(&self) -> bool {
+        self.is_fresh
+            || self.here.as_ref().is_some_and(|here| self.account.changed_unix_ms > here.created_unix_ms)
+    }
+
+    fn is_in(&self, group: &str) -> bool {
+        self.here.as_ref().is_some_and(|here| here.groups.iter().any(|name| name == group))
+    }
+}
+
+impl<'p> Planner<'p> {
+    fn has_imported_policy(&self, principal: &PrincipalInfo) -> bool {
+        principal.policies.iter().any(|name| self.policies.is_imported(name))
+    }
+
+    fn user(&mut self, mut account: Account) -> Option<PlannedUser> {
+        let (label, what) = (self.origin.label(&account.source), format!("user {}", account.source));
+        let (directory, remarks, mut here) = (self.here, &mut *self.remarks, None);
+        account.keys.retain_mut(|key| {
+            let what = format!("key {}", key.access_key);
+            let Some(info) = directory.keys.get(&key.access_key) else {
+                key.ended
+                    .iter()
+                    .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and is not imported")));
+                return key.ended.is_none();
+            };
+            key.exists = info.label == label;
+            if !key.exists {
+                let why = format!(
+                    "the user {} has this access key from elsewhere, and keeps its rights",
+                    info.user
+                );
+                remarks.leave_out(what, why);
+                return false;
+            }
+            key.ended
+                .iter()
+                .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and loses its rights here")));
+            here = directory.principals.iter().find(|user| user.name == info.user);
+            true
+        });
+        if account.keys.is_empty() {
             return None;
         }
-        Some(user) => (user.name.clone(), user.groups.clone()),
-        None if account.keys.is_empty() => return None,
-        None => (names.take(&wanted_name(&account)), Vec::new()),
-    };
-    describe_policies(&account, &name, remarks);
-    Some(PlannedUser { account, name, exists: owner.is_some(), label, groups })
-}
+        if account.username.contains(|c: char| c == '*' || c.is_control()) {
+            self.remarks
+                .leave_out(what, "its name has a star or a control character, so policies cannot use it");
+            return None;
+        }
+        match here {
+            Some(user) if account.disabled && !user.disabled => {
+                self.remarks.note(what.clone(), "is disabled at the source, and gets disabled here");
+            }
+            Some(user) if user.disabled && !account.disabled => {
+                self.remarks.note(
+                    what.clone(),
+                    format!("stays disabled here until `dfsctl user enable {}`", user.name),
+                );
+            }
+            _ => {}
+        }
+        if let Some(user) = here.filter(|_| account.source != account.username) {
+            let why =
+                format!("stays a user of its own, so disabling {} does not disable it", account.username);
+            self.remarks.note(format!("user {}", user.name), why);
+        }
+        let name =
+            here.map_or_else(|| self.names.take(&valid_name(&account.source)), |user| user.name.clone());
+        let is_fresh = here.is_none_or(|user| !user.managed && !self.has_imported_policy(user));
+        Some(PlannedUser { account, name, here: here.cloned(), label, is_fresh, ..PlannedUser::default() })
+    }
 
-/// What the policies say beyond the buckets that exist.
-fn describe_policies(account: &Account, name: &str, remarks: &mut Remarks) {
-    let limit_allows = |action| account.limit.as_ref().is_none_or(|limit| limit.reaches_new_buckets(action));
-    for policy in &account.policies {
-        let what = format!("policy {}", policy.name);
-        if policy.allows_administration() && account.limit.is_none() {
-            let why = format!(
-                "its admin actions are not taken: `dfsctl user set {name} --role admin` gives all of them"
+    /// The group that an earlier run has made. Its name fits, and it has the source's policies or only the source's members.
+    fn earlier_group(&self, source: &str, plan: &IamPlan) -> Option<&'p PrincipalInfo> {
+        let wanted = valid_name(source);
+        let is_ours = |group: &&PrincipalInfo| {
+            let all = self.here.principals.iter().filter(|user| user.groups.contains(&group.name)).count();
+            let imported: Vec<_> = plan.users.iter().filter(|user| user.is_in(&group.name)).collect();
+            let is_member = |user: &&PlannedUser| user.account.groups.iter().any(|name| name == source);
+            match self.has_imported_policy(group) {
+                true => all == 0 || !imported.is_empty(),
+                false => all > 0 && all == imported.len() && imported.iter().all(is_member),
+            }
+        };
+        let here: &'p Directory = self.here;
+        let groups = here.principals.iter().filter(|one| one.group && is_numbered(&one.name, &wanted));
+        let free = groups.filter(|group| !plan.groups.iter().any(|planned| planned.name == group.name));
+        // `ops-2` may be the source's own name for another group.
+        let free = free.filter(|group| group.name == wanted || !self.exported_groups.contains(&group.name));
+        free.filter(is_ours).max_by_key(|group| group.created_unix_ms)
+    }
+
+    /// Nobody joins a group that exists here, because it may have more rights by now.
+    fn group(&mut self, account: &Account, plan: &mut IamPlan) -> Option<PlannedGroup> {
+        let (source, wanted) = (account.source.clone(), valid_name(&account.source));
+        let earlier = self.earlier_group(&source, plan);
+        let mut may_add = earlier.is_none_or(|group| account.changed_unix_ms > group.created_unix_ms);
+        let mut members = Vec::new();
+        for user in &mut plan.users {
+            let (what, is_member) = (format!("user {}", user.name), user.account.groups.contains(&source));
+            if let Some(group) = earlier.filter(|group| user.is_in(&group.name)) {
+                if is_member {
+                    may_add |= user.is_fresh;
+                    members.push(user);
+                } else {
+                    user.leaves.push(group.name.clone());
+                    self.remarks.note(
+                        what,
+                        format!("leaves the group {}, which gives it nothing at the source", group.name),
+                    );
+                }
+                continue;
+            }
+            if !is_member || !user.may_add() || user.account.source != user.account.username {
+                continue;
+            }
+            let why = if earlier.is_some() {
+                "the group exists here, and may have more rights by now".to_owned()
+            } else if user.groups.len() + user.here.as_ref().map_or(0, |here| here.groups.len()) >= MAX_GROUPS
+            {
+                format!("a user has at most {MAX_GROUPS} groups")
+            } else {
+                members.push(user);
+                continue;
+            };
+            self.remarks.note(what, format!("gets the policies of {source} without joining it: {why}"));
+        }
+        if earlier.is_none() && members.is_empty() && self.names.0.contains(&wanted) {
+            let why = format!("has no new members, and {wanted} here stays as it is");
+            self.remarks.note(format!("group {source}"), why);
+            return None;
+        }
+        if account.disabled {
+            self.remarks.note(
+                format!("group {source}"),
+                "is disabled at the source, so it gets no members and no policies",
             );
-            remarks.note(what.clone(), why);
         }
-        if policy.reaches_new_buckets(None) && limit_allows(None) {
-            remarks
-                .note(what.clone(), "covers the imported buckets only: share those that others make later");
-        }
-        let creates = Some("CreateBucket");
-        if policy.reaches_new_buckets(creates) && limit_allows(creates) && !account.creates_buckets() {
-            remarks.leave_out(what, format!("{name} cannot create buckets, because an owner has all rights"));
-        }
+        let name = earlier.map_or_else(|| self.names.take(&wanted), |group| group.name.clone());
+        members.into_iter().for_each(|user| user.groups.push(name.clone()));
+        let attachments =
+            Attachments::plan(&account.policies, earlier, may_add, &mut self.policies, self.remarks);
+        Some(PlannedGroup { source, name, exists: earlier.is_some(), attachments })
     }
-}
 
-fn wanted_name(account: &Account) -> String {
-    match account.limit {
-        Some(_) => valid_name(&format!("{}.{}", account.username, account.source)),
-        None => valid_name(&account.source),
-    }
-}
-
-/// It leaves space for a number.
-fn valid_name(source: &str) -> String {
-    let valid =
-        |c: char| if c.is_ascii_alphanumeric() || "._-@+".contains(c) { c.to_ascii_lowercase() } else { '-' };
-    source.chars().map(valid).take(MAX_PRINCIPAL_NAME_BYTES - 6).collect()
-}
-
-fn is_numbered(name: &str, wanted: &str) -> bool {
-    name == wanted
-        || name.rsplit_once('-').is_some_and(|(stem, number)| stem == wanted && number.parse::<u32>().is_ok())
-}
-
-impl Names {
-    fn take(&mut self, wanted: &str) -> String {
-        let (mut name, mut number) = (wanted.to_owned(), 1);
-        while !self.0.insert(name.clone()) {
-            number += 1;
-            name = format!("{wanted}-{number}");
+    /// Keys and groups that the export lacks stay, because it may be the wrong file, and a revoked key never comes back.
+    fn name_what_has_ended(&mut self, export: &IamExport, plan: &IamPlan) {
+        for (access_key, info) in &self.here.keys {
+            if self.origin.name_in(&info.label).is_some()
+                && !export.users.contains_key(access_key)
+                && !export.service_accounts.contains_key(access_key)
+            {
+                let why = format!(
+                    "has ended at the source, and still works here: revoke it among the S3 keys of {}",
+                    info.user
+                );
+                self.remarks.leave_out(format!("key {access_key}"), why);
+            }
         }
-        name
+        let planned: BTreeSet<_> = plan.groups.iter().map(|group| &group.name).collect();
+        for group in self.here.principals.iter().filter(|one| one.group && !planned.contains(&one.name)) {
+            if self.has_imported_policy(group) && plan.users.iter().any(|user| user.is_in(&group.name)) {
+                let why = "is not at the source, and still gives imported policies to imported users";
+                self.remarks.leave_out(format!("group {}", group.name), why);
+            }
+        }
     }
 }

@@ -1,13 +1,15 @@
-//! Exports in MinIO's form, and what the bucket `photos` gets from them.
+//! Exports in MinIO's form, and the plans that they give.
 
-use dfs_client::v1::PrincipalInfo;
+use dfs_client::v1::{IamPolicyInfo, PrincipalInfo, S3KeyInfo};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::*;
 use crate::import::remarks::Remarks;
 
+/// In January 2027.
 const NOW_UNIX_MS: u64 = 1_800_000_000_000;
+const LATER: &str = "2028-01-01T00:00:00.123456789Z";
 
 /// `files` has the export's files by the stem of their names. Others are empty.
 fn export(files: &Value) -> Result<IamExport, tool_kit::CliError> {
@@ -16,24 +18,53 @@ fn export(files: &Value) -> Result<IamExport, tool_kit::CliError> {
     })
 }
 
-fn plan(files: &Value, here: &Directory) -> (IamPlan, BucketGrants, Remarks) {
-    plan_after(&[], files, here)
+fn plan(files: &Value, here: &Directory) -> (IamPlan, Remarks) {
+    let mut remarks = Remarks::default();
+    let origin =
+        Origin { endpoint: "http://m".into(), signing_key: "root".into(), buckets: Default::default() };
+    (IamPlan::new(&export(files).unwrap(), &origin, here, NOW_UNIX_MS, &mut remarks), remarks)
 }
 
-/// `stored` is the bucket's policy from an earlier run.
-fn plan_after(stored: &[Value], files: &Value, here: &Directory) -> (IamPlan, BucketGrants, Remarks) {
-    let (mut remarks, mut gaps) = (Remarks::default(), Gaps::default());
-    let plan = IamPlan::new(
-        &export(files).unwrap(),
-        ("http://m", "root"),
-        &["photos"],
-        here,
-        NOW_UNIX_MS,
-        &mut remarks,
-    );
-    let grants = plan.grants("photos", "photos", &[], &EarlierWriters::read(stored), &mut gaps);
-    gaps.report(&mut remarks);
-    (plan, grants, remarks)
+/// The cluster after a first run.
+fn imported(files: &Value) -> Directory {
+    let (plan, mut here) = (plan(files, &Directory::default()).0, Directory::default());
+    let principal = |name: &String, attachments: &Attachments| PrincipalInfo {
+        name: name.clone(),
+        policies: attachments.attach.clone(),
+        created_unix_ms: NOW_UNIX_MS,
+        ..Default::default()
+    };
+    for user in &plan.users {
+        let groups = user.groups.clone();
+        here.principals.push(PrincipalInfo {
+            groups,
+            managed: true,
+            ..principal(&user.name, &user.attachments)
+        });
+        here.keys.extend(user.account.keys.iter().map(|one| key(&one.access_key, &user.name, &user.label)));
+    }
+    for group in &plan.groups {
+        here.principals.push(PrincipalInfo { group: true, ..principal(&group.name, &group.attachments) });
+    }
+    for policy in &plan.policies {
+        let (name, document) = (policy.name.clone(), policy.document());
+        here.policies.push(IamPolicyInfo { name, document, ..Default::default() });
+    }
+    here
+}
+
+fn key(access_key: &str, user: &str, label: &str) -> (String, S3KeyInfo) {
+    (access_key.to_owned(), S3KeyInfo { user: user.into(), label: label.into(), ..Default::default() })
+}
+
+fn left_out(remarks: &Remarks) -> Vec<&str> {
+    remarks.left_out.iter().map(|remark| remark.what.as_str()).collect()
+}
+
+/// As `+ATTACHED -DETACHED`.
+fn changes(attachments: &Attachments) -> String {
+    let attached = attachments.attach.iter().map(|name| format!("+{name}"));
+    attached.chain(attachments.detach.iter().map(|name| format!("-{name}"))).collect::<Vec<_>>().join(" ")
 }
 
 /// `EFFECT ACTION,ACTION RESOURCE`, and perhaps a condition as `TEST KEY VALUE`.
@@ -67,152 +98,35 @@ fn service_account(parent: &str, own_policy: Value) -> Value {
     })
 }
 
-/// The statements about a user, in the form that `policy` reads, with conditions as JSON. Not those about a writer's ACL.
-fn shown(grants: &BucketGrants, user: &str) -> Vec<String> {
-    let joined = |texts: &Value, prefix: &str| {
-        let texts =
-            texts.as_array().unwrap().iter().map(|text| text.as_str().unwrap().trim_start_matches(prefix));
-        texts.collect::<Vec<_>>().join(",")
-    };
-    let is_about = |one: &&Value| {
-        joined(&one["Principal"]["AWS"], "arn:aws:iam:::user/").split(',').any(|name| name == user)
-    };
-    let show = |one: &Value| {
-        let (actions, resources) = (joined(&one["Action"], "s3:"), joined(&one["Resource"], "arn:aws:s3:::"));
-        let condition = one.get("Condition").map(|condition| format!(" {condition}")).unwrap_or_default();
-        format!("{} {actions} {resources}{condition}", one["Effect"].as_str().unwrap())
-    };
-    grants.statements.iter().filter(is_about).map(show).filter(|text| !text.contains("Acl")).collect()
-}
-
-/// Ann has this policy, and manages nothing. `gaps` parts of it are named.
-#[track_caller]
-fn check(statements: &[&str], expected: &[&str], gaps: usize) {
-    let (_, grants, remarks) = plan(&ann_with(policy(statements)), &Directory::default());
-    assert_eq!(shown(&grants, "ann"), expected);
-    assert_eq!((grants.managers.len(), remarks.left_out.len()), (0, gaps), "{:?}", remarks.left_out);
+/// Ann has `p` and is in `team`, which has `q`.
+fn with_team() -> Value {
+    let mut files = ann_with(policy(&["Allow PutObject photos/*"]));
+    files["policies"]["q"] = policy(&["Allow GetObject photos/*"]);
+    files["policies"]["no"] = policy(&["Deny PutObject photos/a"]);
+    files["groups"] = json!({"team": {"status": "enabled", "members": ["ann"]}});
+    files["group_mappings"] = json!({"team": {"policy": "q"}});
+    files
 }
 
 #[test]
-fn canned_policies_give_what_they_give_at_minio() {
-    let reads = ["Allow GetBucketLocation photos", "Allow GetObject,GetObjectVersion photos/*"];
-    check(&["Allow GetBucketLocation,GetObject *"], &reads, 0);
-    check(&["Allow PutObject *"], &["Allow PutObject photos/*"], 0);
-    for (resource, creates) in [("*", true), ("photos/*", false)] {
-        let (plan, grants, _) =
-            plan(&ann_with(policy(&[&format!("Allow * {resource}")])), &Directory::default());
-        assert_eq!(
-            (grants.managers, plan.users[0].account.creates_buckets()),
-            (vec!["ann".to_owned()], creates)
-        );
-    }
-}
-
-#[test]
-fn resources_and_prefixes_are_kept() {
-    check(
-        &["Allow PutObject photos/*", "Deny Put?bject photos/a"],
-        &["Allow PutObject photos/*", "Deny PutObject photos/a"],
-        0,
-    );
-    check(&["Allow PutObject other/*", "Allow PutObject photos", "Allow GetObjectVersion photos/*"], &[], 0);
-    check(
-        &["Allow PutObject pho*/${aws:userid}/*"],
-        &["Allow PutObject photos/${aws:username}/*,photos/*/${aws:username}/*"],
-        0,
-    );
-    check(
-        &["Allow ListBucket,GetObject photos/* StringLike s3:prefix a/*"],
-        &[
-            r#"Allow ListBucket,ListBucketVersions photos {"StringLike":{"s3:prefix":["a/*"]}}"#,
-            "Deny GetBucketLocation,GetBucketObjectLockConfiguration,GetBucketVersioning,ListBucketMultipartUploads photos",
-        ],
-        0,
-    );
-}
-
-#[test]
-fn an_allow_that_cannot_be_expressed_is_dropped() {
-    for statement in [
-        "Allow PutObject photos/* DateLessThan aws:CurrentTime 2030-01-01",
-        "Allow PutObject photos/202?/*",
-        "Allow PutObject photos/${jwt:sub}/*",
-        "Allow PutBucketPolicy photos",
-    ] {
-        let (_, grants, remarks) = plan(&ann_with(policy(&[statement])), &Directory::default());
-        assert!(
-            grants.statements.is_empty() && grants.managers.is_empty() && !remarks.left_out.is_empty(),
-            "{statement}"
-        );
-    }
-}
-
-#[test]
-fn what_a_wildcard_denies_in_passing_is_named() {
-    let statements = ["Allow GetObject photos/*", "Deny *Retention photos/*"];
-    check(&statements, &["Allow GetObject,GetObjectVersion photos/*", "Deny PutObjectRetention photos/*"], 1);
-}
-
-#[test]
-fn a_deny_that_cannot_be_expressed_forbids_more() {
-    for (deny, expected) in [
-        ("Deny PutObject photos/* StringEquals aws:UserAgent curl", "Deny PutObject photos/*"),
-        ("Deny PutObject photos/202?/*", "Deny PutObject photos/202*/*"),
-        ("Deny Abort* photos/a", "Deny PutObject photos/a"),
-        ("Deny AbortMultipartUpload photos/a", "Deny PutObject photos/a"),
-    ] {
-        check(&["Allow PutObject photos/*", deny], &["Allow PutObject photos/*", expected], 1);
-    }
-    let denied = super::actions::read(true, &["s3:*VersionTagging".to_owned()], &[]).set;
-    assert!(denied.contains("GetObjectTagging") && denied.contains("PutObjectTagging"), "{denied:?}");
-    for unknown in [
-        json!({"Effect": "Deny", "Condition": 7}),
-        json!({"Effect": "Deny", "Action": "s3:*", "NotResource": "photos/a"}),
-    ] {
-        let mut document = policy(&["Allow PutObject photos/*"]);
-        document["Statement"].as_array_mut().unwrap().push(unknown);
-        let shown = shown(&plan(&ann_with(document), &Directory::default()).1, "ann");
-        assert!(
-            shown.iter().any(|one| one.starts_with("Deny")
-                && one.contains("PutObject,")
-                && one.ends_with(" photos/*"))
-        );
-    }
-}
-
-#[test]
-fn a_user_with_a_deny_neither_manages_nor_joins_a_group_that_does() {
-    let mut files = ann_with(policy(&["Deny DeleteBucket photos"]));
-    files["policies"]["all"] = policy(&["Allow * photos/*"]);
-    files["users"]["bob"] = files["users"]["ann"].clone();
-    files["groups"] = json!({"team": {"status": "enabled", "members": ["ann", "bob"]}});
-    files["group_mappings"] = json!({"team": {"policy": "all"}});
-    let (planned, grants, _) = plan(&files, &Directory::default());
-    assert_eq!([grants.managers, grants.users], [["team"], ["ann"]]);
-    assert_eq!(planned.users.iter().map(|user| user.groups.len()).collect::<Vec<_>>(), [0, 1]);
-    files["groups"]["team"]["status"] = json!("disabled");
-    files["user_mappings"]["bob"] = json!({"policy": "all"});
-    let (_, grants, _) = plan(&files, &Directory::default());
-    assert!(grants.managers.is_empty() && grants.users.is_empty());
-}
-
-#[test]
-fn a_key_with_its_own_policy_gets_what_both_allow() {
-    let mut files = ann_with(policy(&[
-        "Allow PutObject,GetObject photos/${aws:username}/*",
-        "Deny PutObject photos/ann/x",
-    ]));
+fn service_accounts_are_keys_of_their_parent() {
+    let mut files = ann_with(policy(&["Allow * photos/*"]));
     files["svcaccts"] = json!({
-        "wide": service_account("ann", policy(&["Allow PutObject,DeleteObject *"])),
-        "crossing": service_account("ann", policy(&["Allow PutObject photos/*.jpg"])),
+        "narrow": service_account("ann", policy(&["Allow PutObject *"])),
+        "plain": service_account("ann", Value::Null),
         "empty": service_account("ann", json!({"Statement": null})),
-        "rooted": service_account("root", policy(&["Allow PutObject photos/r"])),
+        "rooted": service_account("root", Value::Null),
     });
-    let (_, grants, remarks) = plan(&files, &Directory::default());
-    assert_eq!(shown(&grants, "ann.wide"), ["Allow PutObject photos/ann/*", "Deny PutObject photos/ann/x"]);
-    assert_eq!(shown(&grants, "root.rooted"), ["Allow PutObject photos/r"]);
-    assert_eq!(grants.users, ["ann", "root.rooted", "ann.wide"]);
-    assert!(remarks.left_out.iter().any(|remark| remark.what == "policy of the key crossing"));
+    let (plan, remarks) = plan(&files, &Directory::default());
+    let users: Vec<_> =
+        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect();
+    assert_eq!(users, ["ann +p", "root +minio-root"]);
+    let [own, empty, narrow, plain] = &plan.users[0].account.keys[..] else { panic!("ann has four keys") };
+    assert!(own.document.is_empty() && plain.document.is_empty() && narrow.document.contains("s3:PutObject"));
+    assert_eq!(
+        (empty.document.as_str(), left_out(&remarks)),
+        (ALLOWS_NOTHING, vec!["policy of the key empty"])
+    );
 }
 
 #[test]
@@ -228,7 +142,7 @@ fn keys_that_do_not_work_at_the_source_are_not_imported() {
         files["svcaccts"][name] = service_account("ann", Value::Null);
         files["svcaccts"][name][field] = json!(value);
     }
-    let (plan, _, remarks) = plan(&files, &Directory::default());
+    let (plan, remarks) = plan(&files, &Directory::default());
     let keys = plan.users.iter().flat_map(|user| &user.account.keys);
     let keys: Vec<_> = keys.map(|key| (key.access_key.as_str(), key.expires_unix_ms)).collect();
     assert_eq!(keys, [("ann", None), ("later", Some(4_102_444_800_000))]);
@@ -236,45 +150,171 @@ fn keys_that_do_not_work_at_the_source_are_not_imported() {
 }
 
 #[test]
-fn only_an_imported_key_shows_that_a_user_or_group_is_the_same() {
-    let mut files = ann_with(policy(&["Allow * photos/*"]));
-    files["groups"] = json!({"team": {"status": "enabled", "members": ["ann"]}});
-    let names = |label: Option<&str>| {
-        let ann = PrincipalInfo { name: "ann".into(), groups: vec!["team".into()], ..Default::default() };
-        let team = PrincipalInfo { name: "team".into(), group: true, ..Default::default() };
-        let key =
-            label.map(|label| ("ann".to_owned(), KeyHolder { user: "ann".into(), label: label.into() }));
-        let (plan, grants, _) =
-            plan(&files, &Directory { principals: vec![ann, team], keys: key.into_iter().collect() });
-        grants.managers.into_iter().chain(plan.groups.into_iter().map(|group| group.name)).collect::<Vec<_>>()
+fn a_key_that_has_ended_at_the_source_loses_its_rights_or_is_named() {
+    let mut files = ann_with(policy(&[]));
+    files["svcaccts"] =
+        json!({"off": service_account("ann", Value::Null), "gone": service_account("ann", Value::Null)});
+    let here = imported(&files);
+    files["svcaccts"] = json!({"off": service_account("ann", Value::Null)});
+    files["svcaccts"]["off"]["status"] = json!("off");
+    let (plan, remarks) = plan(&files, &here);
+    let off = &plan.users[0].account.keys[1];
+    assert_eq!(
+        (off.exists, off.document.as_str(), left_out(&remarks)),
+        (true, ALLOWS_NOTHING, vec!["key gone"])
+    );
+}
+
+#[test]
+fn an_equal_name_is_not_the_same_user_group_or_policy() {
+    let names = |here: &Directory| {
+        let plan = plan(&with_team(), here).0;
+        let (users, groups) =
+            (plan.users.iter().map(|one| &one.name), plan.groups.iter().map(|one| &one.name));
+        users
+            .chain(groups)
+            .chain(plan.policies.iter().map(|one| &one.name))
+            .cloned()
+            .collect::<Vec<_>>()
+            .join(" ")
     };
-    assert_eq!(names(None), ["ann-2", "team-2"]);
-    assert_eq!(names(Some("ann at http://m")), ["ann", "team"]);
-    assert!(names(Some("ann at http://other")).is_empty());
+    let mut here = imported(&with_team());
+    assert_eq!(names(&here), "ann team no p q");
+    here.keys.clear();
+    here.policies
+        .iter_mut()
+        .for_each(|policy| policy.document = policy.document.replace("http://m", "http://other"));
+    assert_eq!(names(&here), "ann-2 team-2 no-2 p-2 q-2");
+    here.keys.extend([key("ann", "ann", "ann at http://other")]);
+    assert_eq!(names(&here), "no-2 p-2 q-2");
 }
 
 #[test]
-fn users_share_statements_until_the_policy_is_full() {
-    let mut files = ann_with(policy(&["Allow PutObject photos/${aws:username}/*"]));
-    for number in 0..600 {
-        files["users"][format!("user{number}")] = files["users"]["ann"].clone();
-        files["user_mappings"][format!("user{number}")] = json!({"policy": "p"});
+fn a_later_run_follows_the_source_and_restores_nothing() {
+    let second = |files: &Value, here: &Directory| {
+        let (plan, remarks) = plan(files, here);
+        (changes(&plan.users[0].attachments), remarks.left_out.len())
+    };
+    let (mut files, mut here) = (with_team(), imported(&with_team()));
+    assert_eq!(second(&files, &here), (String::new(), 0));
+    files["user_mappings"]["ann"] = json!({"policy": "q,no", "updatedAt": LATER});
+    assert_eq!(second(&files, &here), ("+no +q -p".to_owned(), 0));
+    files["user_mappings"]["ann"] = json!({"policy": "q,no"});
+    assert_eq!(second(&files, &here), ("+no -p".to_owned(), 1), "q may have been detached here");
+    here.principals[0].policies = ["p", "no", "own"].map(str::to_owned).into();
+    assert_eq!(second(&with_team(), &here), (String::new(), 1), "a Deny that was attached here stays");
+}
+
+#[test]
+fn a_member_who_has_left_or_is_locked_out_loses_the_group() {
+    let here = imported(&with_team());
+    for (field, value, lost) in [("members", json!([]), ""), ("status", json!("disabled"), "-p")] {
+        let mut files = with_team();
+        files["groups"]["team"][field] = value;
+        let user = plan(&files, &here).0.users.remove(0);
+        assert_eq!((changes(&user.attachments).as_str(), user.leaves), (lost, vec!["team".to_owned()]));
     }
-    let (_, grants, remarks) = plan(&files, &Directory::default());
-    assert_eq!((grants.statements.len(), grants.users.len(), remarks.left_out.len()), (2, 253, 1));
+    let mut files = with_team();
+    files["groups"] = json!({});
+    assert_eq!(left_out(&plan(&files, &here).1), ["group team"]);
 }
 
 #[test]
-fn a_bucket_policy_of_minio_concerns_only_anonymous_callers() {
+fn a_policy_that_was_edited_here_stays() {
+    let (mut files, mut here) = (with_team(), imported(&with_team()));
+    files["policies"]["p"] = policy(&["Allow PutObject photos/new/*"]);
+    assert!(plan(&files, &here).0.policies[1].document().contains("photos/new/*"));
+    here.policies[1].document = here.policies[1].document.replace("photos/*", "photos/own/*");
+    let (plan, remarks) = plan(&files, &here);
+    assert!(plan.policies[1].document().contains("photos/own/*"));
+    assert_eq!(left_out(&remarks), ["policy p"]);
+}
+
+#[test]
+fn policies_beyond_the_limit_are_merged() {
+    let mut files = ann_with(policy(&[]));
+    let names: Vec<String> = (10..22).map(|number| format!("p{number}")).collect();
+    for name in &names {
+        files["policies"][name] = policy(&[&format!("Deny PutObject photos/{name}")]);
+    }
+    files["user_mappings"]["ann"]["policy"] = json!(names.join(","));
+    let plan = plan(&files, &Directory::default()).0;
+    let documents: Vec<_> = plan.policies_of(&plan.users[0]).map(PlannedPolicy::document).collect();
+    assert_eq!(documents.len(), 10);
+    assert!(names.iter().all(|name| documents.concat().contains(&format!("photos/{name}"))));
+}
+
+#[test]
+fn a_policy_that_cannot_be_read_keeps_denying() {
+    let (plan, remarks) = plan(&ann_with(policy(&["Deny Unheard photos/a"])), &Directory::default());
+    assert!(
+        plan.policies[0].document().contains(r#"["s3:*"]"#) && !plan.policies[0].document().contains("Allow")
+    );
+    assert_eq!(left_out(&remarks), ["policy p"]);
+}
+
+#[test]
+fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
+    let mut files = with_team();
+    files["users"]["bob"] = files["users"]["ann"].clone();
+    files["groups"]["team"]["members"] = json!(["ann", "bob"]);
+    files["svcaccts"]["app"] = service_account("ann", policy(&["Allow GetObject *"]));
+    let user =
+        |name: &str| PrincipalInfo { name: name.into(), created_unix_ms: NOW_UNIX_MS, ..Default::default() };
+    let here = Directory {
+        principals: vec![
+            PrincipalInfo { groups: vec!["team".into()], ..user("ann") },
+            PrincipalInfo { group: true, ..user("team") },
+            user("ann.app"),
+            user("bob"),
+            user("former"),
+        ],
+        keys: [("ann", "ann"), ("app", "ann.app"), ("bob", "bob")]
+            .map(|(name, user)| key(name, user, &format!("{name} at http://m")))
+            .into(),
+        policies: Vec::new(),
+    };
+    let (plan, remarks) = plan(&files, &here);
+    let users: Vec<_> =
+        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect();
+    assert_eq!(users, ["ann +p", "bob +q", "ann.app +p +q"], "bob must not get the shares of team");
+    assert_eq!((changes(&plan.groups[0].attachments).as_str(), remarks.left_out.len()), ("+q", 0));
+    let statement = |sid: &str, users: &[&str]| {
+        let users: Vec<_> = users.iter().map(|name| format!("arn:aws:iam:::user/{name}")).collect();
+        json!({"Sid": sid, "Principal": {"AWS": users}})
+    };
+    let stored = [
+        statement("Mine", &["ann"]),
+        statement("ImportedUsers1", &["ann", "former", "removed"]),
+        statement("ImportedUsers2", &["ann.app"]),
+    ];
+    let kept = without_compiled(&stored, &|user| plan.needs_statements(user));
+    assert_eq!(kept, [stored[0].clone(), statement("ImportedUsers1", &["former"])]);
+}
+
+#[test]
+fn an_anonymous_allow_of_an_earlier_release_gets_the_form_that_mc_knows() {
+    let statement = |text: &str| {
+        let mut statement = policy(&[text])["Statement"][0].take();
+        statement["Sid"] = json!("ImportedAnonymous1");
+        statement
+    };
+    let deny = statement("Deny PutObject photos/* Null aws:username true");
+    let stored =
+        [statement("Allow DeleteObject,DeleteObjectVersion photos/* Null aws:username true"), deny.clone()];
+    assert_eq!(without_compiled(&stored, &|_| false), [statement("Allow DeleteObject photos/*"), deny]);
+}
+
+#[test]
+fn statements_of_a_bucket_policy_that_name_users_are_not_taken() {
     let mut document = policy(&["Allow PutObject photos/in/*", "Allow PutObject photos/*"]);
     document["Statement"][0]["Principal"] = json!({"AWS": ["*"]});
     document["Statement"][1]["Principal"] = json!({"AWS": ["arn:aws:iam:::user/ann"]});
-    let mut wide = policy(&["Allow List* photos/*"]);
-    wide["Statement"][0]["Principal"] = json!("*");
-    assert!(anonymous_statements(&wide, "photos", "new", &mut Remarks::default()).is_empty());
     let statements = anonymous_statements(&document, "photos", "new", &mut Remarks::default());
-    let grants = BucketGrants { statements, ..Default::default() };
-    assert_eq!(shown(&grants, "*"), [r#"Allow PutObject new/in/* {"Null":{"aws:username":["true"]}}"#]);
+    assert_eq!(
+        statements.iter().map(|one| &one["Resource"][0]).collect::<Vec<_>>(),
+        ["arn:aws:s3:::new/in/*"]
+    );
 }
 
 /// An archive whose one file is deflated, with the fields that the reader looks at.
@@ -315,65 +355,4 @@ fn an_error_does_not_quote_the_file() {
     for archive in [&b""[..], b"PK\x05\x06", &[b"PK\x05\x06".as_slice(), &[0xff; 18]].concat()] {
         assert!(IamExport::read(archive).is_err());
     }
-}
-
-#[test]
-fn a_writer_does_not_read_its_uploads_through_their_acl() {
-    let check = |read: &str| {
-        let statements = policy(&["Allow PutObject photos/in/*", &format!("Allow GetObject photos/{read}")]);
-        let (_, grants, _) = plan(&ann_with(statements), &Directory::default());
-        let denied = &grants.statements.last().unwrap()["Action"];
-        (denied.as_array().unwrap().contains(&json!("s3:GetObject")), grants.turns_acls_off)
-    };
-    assert_eq!(["out/*", "*", "in/a/*"].map(check), [(true, false), (false, false), (false, true)]);
-}
-
-#[test]
-fn a_former_writer_does_not_read_its_uploads_through_their_acl() {
-    let holder = KeyHolder { user: "ann".into(), label: "ann at http://m".into() };
-    let here = Directory {
-        principals: vec![PrincipalInfo { name: "ann".into(), ..Default::default() }],
-        keys: [("ann".to_owned(), holder)].into(),
-    };
-    let first = plan(&ann_with(policy(&["Allow PutObject,GetObject photos/in/*"])), &here).1.statements;
-    let check = |files: Value, here: &Directory| {
-        let grants = plan_after(&first, &files, here).1;
-        assert_eq!(plan_after(&grants.statements, &files, here).1.statements, grants.statements);
-        let has = |texts: &Value, text: &str| texts.as_array().unwrap().contains(&json!(text));
-        let is_denied = grants.statements.iter().any(|one| {
-            one["Effect"] == "Deny"
-                && has(&one["Action"], "s3:GetObject")
-                && has(&one["Resource"], "arn:aws:s3:::photos/in/*")
-        });
-        (is_denied, grants.turns_acls_off, grants.users.len())
-    };
-    let now = |statements: &[&str]| check(ann_with(policy(statements)), &here);
-    assert_eq!(now(&[]), (true, false, 0));
-    assert_eq!(now(&["Allow PutObject photos/other/*"]), (true, false, 1));
-    assert_eq!(now(&["Allow GetObject photos/*"]), (false, false, 1));
-    assert_eq!(now(&["Allow GetObject photos/in/a/*"]), (false, true, 1));
-    let removed = json!({"users": {}, "policies": {}});
-    let without_keys = Directory { principals: here.principals.clone(), ..Directory::default() };
-    assert_eq!(check(removed.clone(), &without_keys), (true, false, 0));
-    assert_eq!(
-        check(removed, &Directory::default()),
-        (false, false, 0),
-        "a policy cannot name a removed user"
-    );
-}
-
-#[test]
-fn a_group_gets_no_share_by_the_name_of_a_member() {
-    let mut files = ann_with(policy(&["Allow * ${aws:username}*"]));
-    files["groups"] = json!({"homes": {"status": "enabled", "members": ["ann"]}});
-    files["group_mappings"] = json!({"homes": {"policy": "p"}});
-    assert!(plan(&files, &Directory::default()).1.managers.is_empty());
-}
-
-#[test]
-fn a_key_that_has_ended_at_the_source_is_named() {
-    let holder = KeyHolder { user: "bob".into(), label: "bob at http://m".into() };
-    let here = Directory { keys: [("bob".to_owned(), holder)].into(), ..Directory::default() };
-    let (_, _, remarks) = plan(&ann_with(policy(&[])), &here);
-    assert_eq!(remarks.left_out.iter().map(|remark| remark.what.as_str()).collect::<Vec<_>>(), ["key bob"]);
 }

@@ -1,0 +1,158 @@
+//! Which actions here a statement of MinIO is about. Names are without `s3:`.
+//!
+//! Wildcards are spelled out, because they match more here: `s3:Put*` would let a writer give itself an ACL that reads.
+
+use super::resources::matches;
+use super::{ADMINISTRATION, Statement, texts};
+
+pub(super) const EVERY: &str = "*";
+pub(super) const LISTINGS: [&str; 3] = ["ListBucket", "ListBucketVersions", "ListBucketMultipartUploads"];
+
+/// What the resource of an action names.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Place {
+    Server,
+    Bucket,
+    Object,
+    /// An object here, and its bucket at MinIO.
+    Contents,
+}
+
+/// MinIO asks for these by the names that they have here.
+#[rustfmt::skip]
+const SAME: [(Place, &[&str]); 3] = [
+    (Place::Server, &["ListAllMyBuckets"]),
+    (Place::Bucket, &[
+        "CreateBucket", "DeleteBucket", "ListBucket", "ListBucketVersions", "ListBucketMultipartUploads",
+        "GetBucketLocation", "GetBucketVersioning", "PutBucketVersioning", "GetBucketTagging", "PutBucketTagging",
+        "GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy", "GetBucketPolicyStatus",
+        "GetBucketObjectLockConfiguration", "PutBucketObjectLockConfiguration", "GetLifecycleConfiguration",
+        "PutLifecycleConfiguration", "GetBucketNotification", "PutBucketNotification", "GetEncryptionConfiguration",
+        "PutEncryptionConfiguration", "GetBucketCors", "PutBucketCors",
+    ]),
+    (Place::Object, &[
+        "GetObject", "PutObject", "DeleteObject", "GetObjectTagging", "PutObjectTagging", "DeleteObjectTagging",
+        "PutObjectRetention", "PutObjectLegalHold", "BypassGovernanceRetention",
+    ]),
+];
+/// MinIO asks for the last name where the first is needed here. It has no ACLs, and no settings that limit them.
+const CARRIED: [(&str, Place, &str); 13] = [
+    ("GetObjectVersion", Place::Object, "GetObject"),
+    ("DeleteObjectVersion", Place::Object, "DeleteObject"),
+    ("ListBucketVersions", Place::Bucket, "ListBucket"),
+    ("GetBucketAcl", Place::Bucket, "GetBucketPolicy"),
+    ("GetBucketWebsite", Place::Bucket, "GetBucketPolicy"),
+    ("GetBucketPublicAccessBlock", Place::Bucket, "GetBucketPolicy"),
+    ("GetBucketOwnershipControls", Place::Bucket, "GetBucketPolicy"),
+    ("GetObjectAcl", Place::Contents, "GetBucketPolicy"),
+    ("PutBucketAcl", Place::Bucket, "PutBucketPolicy"),
+    ("PutBucketWebsite", Place::Bucket, "PutBucketPolicy"),
+    ("PutBucketPublicAccessBlock", Place::Bucket, "PutBucketPolicy"),
+    ("PutBucketOwnershipControls", Place::Bucket, "PutBucketPolicy"),
+    ("PutObjectAcl", Place::Contents, "PutBucketPolicy"),
+];
+/// MinIO asks for the first name, and here the operation goes with the last.
+pub(super) const PARTS: [(&str, Place, &str); 8] = [
+    ("AbortMultipartUpload", Place::Object, "PutObject"),
+    ("ListMultipartUploadParts", Place::Object, "PutObject"),
+    ("GetObjectAttributes", Place::Object, "GetObject"),
+    ("GetObjectVersionAttributes", Place::Object, "GetObject"),
+    ("GetObjectRetention", Place::Object, "GetObject"),
+    ("GetObjectLegalHold", Place::Object, "GetObject"),
+    ("ListenBucketNotification", Place::Bucket, "ListBucket"),
+    ("DeleteBucketCors", Place::Bucket, "PutBucketCors"),
+];
+/// MinIO accepts these too. It never asks for them, or their operations do not exist here.
+#[rustfmt::skip]
+const WITHOUT_EFFECT: [&str; 15] = [
+    "HeadBucket", "GetObjectVersionTagging", "PutObjectVersionTagging", "DeleteObjectVersionTagging",
+    "ForceDeleteBucket", "ListenNotification", "GetReplicationConfiguration", "PutReplicationConfiguration",
+    "ReplicateObject", "ReplicateDelete", "ReplicateTags", "GetObjectVersionForReplication", "RestoreObject",
+    "ResetBucketReplicationState", "PutObjectFanOut",
+];
+
+pub(super) struct Actions<'s> {
+    denies: bool,
+    named: &'s [String],
+    /// Its `NotAction`.
+    excepted: &'s [String],
+}
+
+fn known() -> impl Iterator<Item = &'static str> {
+    let same = SAME.iter().flat_map(|(_, names)| names.iter().copied());
+    same.chain(CARRIED[..2].iter().chain(&PARTS).map(|(name, ..)| *name)).chain(WITHOUT_EFFECT)
+}
+
+fn names(patterns: &[String], action: &str) -> bool {
+    let name = format!("s3:{action}");
+    // At MinIO this one name stands for two actions, in a Deny too.
+    patterns.iter().any(|one| matches(one, &name) || (one == "s3:GetObjectVersion" && action == "GetObject"))
+}
+
+impl<'s> Actions<'s> {
+    /// An unknown name in a Deny or a `NotAction` is an error: it may be a slip, which would leave open what should be closed.
+    pub fn read(statement: &'s Statement, notes: &mut Vec<String>) -> Result<Self, String> {
+        let (denies, named, excepted) =
+            (statement.denies(), texts(&statement.action), texts(&statement.not_action));
+        if named.is_empty() == excepted.is_empty() {
+            return Err("a statement needs either Action or NotAction".to_owned());
+        }
+        for pattern in named.iter().chain(excepted) {
+            if ["admin:", "kms:", "sts:"].iter().any(|service| pattern.starts_with(service)) {
+                notes.extend((!denies && excepted.is_empty()).then(|| ADMINISTRATION.to_owned()));
+            } else if !known().any(|action| names(std::slice::from_ref(pattern), action)) {
+                let is_of_s3 = pattern.split_once(':').is_none_or(|(one, _)| one.eq_ignore_ascii_case("s3"));
+                if is_of_s3 && (denies || named.is_empty()) {
+                    return Err(format!("the action {pattern:?} is unknown"));
+                }
+                notes.push(format!("the action {pattern} is unknown, and has no effect"));
+            }
+        }
+        Ok(Self { denies, named, excepted })
+    }
+
+    /// Whether MinIO takes the statement to be about this action.
+    pub fn has(&self, action: &str) -> bool {
+        (self.named.is_empty() || names(self.named, action)) && !names(self.excepted, action)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        !known().any(|action| self.has(action))
+    }
+
+    pub fn is_every(&self) -> bool {
+        self.named.iter().any(|pattern| matches(pattern, "s3:*"))
+    }
+
+    /// The names here.
+    pub fn here(&self, place: Place, only_listings: bool) -> Vec<&'static str> {
+        let same = SAME.iter().filter(|(of, _)| *of == place).flat_map(|(_, names)| names.iter().copied());
+        let mut found: Vec<&str> = same.filter(|action| self.has(action)).collect();
+        for (action, _, carrier) in CARRIED.into_iter().filter(|(_, of, _)| *of == place) {
+            // MinIO looks at this name only in a Deny.
+            let is_denied = self.denies && action == "DeleteObjectVersion" && self.has(action);
+            if (self.has(carrier) || is_denied) && !found.contains(&action) {
+                found.push(action);
+            }
+        }
+        found.retain(|action| !only_listings || LISTINGS.contains(action));
+        found
+    }
+
+    /// A Deny of a part is not widened: who forbids aborting an upload does not mean to forbid all writes.
+    pub fn note_parts(&self, place: Place, notes: &mut Vec<String>) {
+        for (part, of, whole) in PARTS {
+            if self.denies && of == place && self.has(part) && !self.has(whole) {
+                notes.push(format!("its Deny of s3:{part} has no effect: here s3:{whole} includes that"));
+            }
+        }
+    }
+
+    /// MinIO lists versions if either action is allowed and not denied, which no pair of statements can say.
+    pub fn note_version_listing(&self, notes: &mut Vec<String>) {
+        if self.denies && self.has("ListBucketVersions") && !self.has("ListBucket") {
+            notes
+                .push("its Deny of s3:ListBucketVersions also binds those who have s3:ListBucket".to_owned());
+        }
+    }
+}

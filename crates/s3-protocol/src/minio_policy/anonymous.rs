@@ -1,0 +1,77 @@
+//! A bucket policy of MinIO, which decides only anonymous requests there.
+//!
+//! An Allow keeps its form, because `mc anonymous` removes only statements that look like its own. A Deny gets a condition, so
+//! that it does not begin to bind users.
+
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+
+use super::Statement;
+use super::actions::{Actions, EVERY, LISTINGS, PARTS, Place};
+use super::conditions::{Conditions, USERNAME};
+use super::resources::{matches, patterns, remainders};
+
+/// What a bucket policy can allow here.
+#[rustfmt::skip]
+const ALLOWABLE: [&str; 18] = [
+    "GetObject", "GetObjectVersion", "PutObject", "DeleteObject", "DeleteObjectVersion", "GetObjectTagging",
+    "PutObjectTagging", "DeleteObjectTagging", "PutObjectRetention", "PutObjectLegalHold", "ListBucket",
+    "ListBucketVersions", "ListBucketMultipartUploads", "GetBucketLocation", "GetBucketVersioning",
+    "GetBucketObjectLockConfiguration", "GetBucketPolicy", "GetBucketPolicyStatus",
+];
+
+/// A statement for everyone in MinIO's bucket `source`, as one for `bucket` here. None: nothing is left of it.
+///
+/// # Errors
+/// If MinIO would refuse it.
+pub fn anonymous_statement(
+    statement: &Value,
+    (source, bucket): (&str, &str),
+    notes: &mut Vec<String>,
+) -> Result<Option<Value>, String> {
+    let statement = Statement::deserialize(statement).map_err(|error| error.to_string())?;
+    let actions = Actions::read(&statement, notes)?;
+    let (mut resources, mut places) = (Vec::new(), Vec::new());
+    for pattern in patterns(&statement, false, notes)? {
+        if matches(&pattern, source) {
+            resources.push(bucket.to_owned());
+            places.push(Place::Bucket);
+        }
+        for key in remainders(&pattern, &format!("{source}/")).into_iter().filter(|key| !key.is_empty()) {
+            resources.push(format!("{bucket}/{key}"));
+            places.push(Place::Object);
+        }
+    }
+    let Some(mut conditions) = Conditions::read(&statement, None, notes) else { return Ok(None) };
+    let mut names = Vec::new();
+    for place in [Place::Bucket, Place::Object].into_iter().filter(|place| places.contains(place)) {
+        names.extend(actions.here(place, false));
+        actions.note_parts(place, notes);
+    }
+    if statement.denies() {
+        let of_listings = conditions.need_prefix();
+        names.retain(|name| ALLOWABLE.contains(name) && (!of_listings || LISTINGS.contains(name)));
+        conditions.0.insert(("Null".to_owned(), USERNAME.to_owned()), vec!["true".to_owned()]);
+    } else {
+        names.retain(|name| actions.has(name));
+        for name in names.iter().filter(|name| !ALLOWABLE.contains(name) && name.starts_with(['P', 'D'])) {
+            notes.extend(
+                (!actions.is_every()).then(|| format!("a bucket policy cannot allow s3:{name} here")),
+            );
+        }
+        names.retain(|name| ALLOWABLE.contains(name));
+        let is_carried = |(part, place, whole): &(&str, Place, &str)| {
+            *place == Place::Object && actions.has(part) && names.contains(whole)
+        };
+        let parts = PARTS.into_iter().filter(is_carried).map(|(part, ..)| part);
+        let parts: Vec<&str> = parts.filter(|part| *part != "GetObjectVersionAttributes").collect();
+        names.extend(parts);
+    }
+    if actions.is_every() && !names.is_empty() {
+        names = vec![EVERY];
+    }
+    Ok(statement.written(&names, &resources, &conditions).map(|mut written| {
+        written["Principal"] = json!({"AWS": ["*"]});
+        written
+    }))
+}
