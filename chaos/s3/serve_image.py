@@ -1,9 +1,11 @@
 """The image of `dfsctl serve` under podman, started as the manual says. scripts/serve-image.sh runs this.
 
 aws, mc and rclone each make a bucket and put 100 MB, with TLS and with plain HTTP. Containers are killed and replaced.
+Then the services of a compose file for MinIO run, with our image and command.
 """
 
 import argparse
+import json
 import os
 import re
 import secrets
@@ -11,11 +13,13 @@ import shlex
 import sys
 from pathlib import Path
 
+import yaml
 from helpers import checked, run, until
-from podman_engine import Podman, exit_at_signals
+from podman_engine import BASE_IMAGE, Podman, exit_at_signals
 
 TOP = Path(__file__).resolve().parents[2]
 PAGE = TOP / "docs/operations/one-machine.md"
+COMPOSE = TOP / "chaos/serve/compose-for-minio.yaml"
 SIZE = 100_000_000
 USER, PASSWORD = "ann", secrets.token_hex(12)
 SUBNET = "10.89.7"
@@ -147,6 +151,35 @@ def with_plain_http(podman, tools):
     print("plain HTTP: the same under another UID, without capabilities and with a read-only root")
 
 
+def run_options(service):
+    """What Compose makes of a service. It needs a Docker engine, so podman gets these options instead."""
+    assert set(service) <= {"image", "command", "entrypoint", "environment", "ports", "volumes", "depends_on"}
+    options = [f"--env={name}={value}" for name, value in service["environment"].items()]
+    options += [f"--publish={ports}" for ports in service.get("ports", [])]
+    options += [f"--volume={volume}" for volume in service.get("volumes", [])]
+    if "entrypoint" in service:
+        options.append(f"--entrypoint={json.dumps(service['entrypoint'])}")
+    command = shlex.split(service["command"]) if isinstance(service["command"], str) else service["command"]
+    return [*options, service["image"], *(word.replace("$$", "$") for word in command)]
+
+
+def with_compose_file_for_minio(podman, tools):
+    services = yaml.safe_load(COMPOSE.read_text())["services"]
+    changes = yaml.safe_load(re.search(r"^ +image: .*\n +command: .*", PAGE.read_text(), re.M)[0])
+    run_in_network = ["run", "--pull", "never", "--network", podman.network]
+    podman(*run_in_network, "-d", "--name", "dfs", "--ip", f"{SUBNET}.13", *run_options(services["minio"] | changes))
+    # No registry is within reach, so the image of mc is the base image with the pinned program.
+    podman("tag", BASE_IMAGE, services["setup"]["image"])
+    setup = ["--rm", "--timeout=180", f"--add-host=minio:{SUBNET}.13", f"--volume={tools / 'mc'}:/usr/bin/mc:ro"]
+    for _ in range(2):
+        podman(*run_in_network, *setup, *run_options(services["setup"]))
+    app = Clients(tools).env | {"MC_HOST_dfs": "http://Shop-App:secret-of-the-app@localhost:9000"}
+    checked(tools / "mc", "cp", "file", "dfs/uploads/file", env=app)
+    checked(tools / "mc", "cp", "file", "dfs/assets/file", env=app, code=1)
+    podman("rm", "--force", "dfs")
+    print("a compose file for MinIO: its set-up container runs twice, and the application's key opens its bucket alone")
+
+
 def without_server(podman):
     idle = ["--network", "none", "--entrypoint", "sleep", documented("run")[-1], "600"]
     podman("run", "--pull", "never", "-d", "--name", "dfs", *idle)
@@ -168,6 +201,7 @@ def main():
         podman("network", "create", "--subnet", f"{SUBNET}.0/24", podman.network)
         with_tls(podman, args.tools)
         with_plain_http(podman, args.tools)
+        with_compose_file_for_minio(podman, args.tools)
         without_server(podman)
     except BaseException:
         print(log_of(podman)[-4000:], file=sys.stderr)

@@ -137,6 +137,15 @@ impl Client {
         Ok(ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request).await?.ticket)
     }
 
+    /// Passes on a signed request to MinIO's admin API. A refusal is an answer too. Only for gateways.
+    ///
+    /// # Errors
+    /// As [`admit`](Self::admit), and those of the calls that the request stands for.
+    pub async fn minio_admin(&self, request: v1::MinioAdminRequest) -> Result<v1::MinioAdminResponse> {
+        let deadline = self.inner.awake.deadline(self.operation());
+        ask(&self.inner.dials, &self.inner.rpc.servers, &deadline, request).await
+    }
+
     /// Asks whether these pieces of a body were signed by this key. Only for gateways.
     ///
     /// # Errors

@@ -5,6 +5,7 @@
 //! - [`virtual_host`]: the bucket in a host name. [`plain_http`]: callers without TLS.
 //! - [`content`]: bodies into the cluster and out of it, within the budgets of [`memory`].
 //! - [`s3`]: the operations of S3. [`web`]: files over plain HTTP, share links, and published files as IPFS has them.
+//! - `minio_admin`: the commands of `mc admin` that set-up scripts use.
 //! - [`website`]: buckets as static websites. [`remembered`]: the cache of their configuration, and of CORS rules.
 //! - [`console`]: the web console. [`thumbnails`]: small images for it and for share links.
 //! - [`cors`]: which web pages may use a bucket in a browser. [`watchers`]: callers who follow a change feed.
@@ -18,6 +19,7 @@ pub mod content;
 pub mod cors;
 pub mod fault;
 pub mod memory;
+mod minio_admin;
 pub mod plain_http;
 pub mod program;
 pub mod publishing;

@@ -44,7 +44,8 @@ pub const KUBERNETES_WALK: Scenario = Scenario {
 pub const SERVE_IMAGE: Scenario = Scenario {
     name: "serve-image",
     about: "The image of `dfsctl serve` runs under podman with one volume and two variables. aws, mc and rclone each put \
-            100 MB, with TLS and without, and all is there after a kill and in a new container.",
+            100 MB, with TLS and without, and all is there after a kill and in a new container. A compose file for \
+            MinIO works with another image and command.",
     run: |_: &Context| script("serve-image.sh", &[]),
     weight: Weight::Busy,
     needs: &[Need::ContainerEngine],

@@ -16,7 +16,7 @@ use tower::ServiceExt as _;
 use super::proxies::TrustedProxies;
 use super::requests::{self, Requests};
 use super::stopping;
-use crate::{Gateway, s3, virtual_host, web};
+use crate::{Gateway, minio_admin, s3, virtual_host, web};
 
 /// Request ids, metrics and admission around all these routes.
 pub(super) fn observed(routes: Router, requests: Requests) -> Router {
@@ -76,6 +76,11 @@ impl S3Port {
         if let Some(links) = self.links.as_ref().filter(|_| self.is_link(&request)) {
             let response = Box::pin(links.clone().oneshot(request)).await.into_response();
             return web::sandbox::by_default(response).await;
+        }
+        if minio_admin::is_admin_request(&request, &self.gateway.behaviour.hosts) {
+            let handle = |request| minio_admin::answer(&self.gateway, request);
+            return Box::pin(observe::run(methods, request, |request| self.requests.admit(request, handle)))
+                .await;
         }
         let handle = |request| s3::answer(&self.gateway, &self.health, request);
         observe::run(methods, request, |request| self.requests.admit(request, handle)).await

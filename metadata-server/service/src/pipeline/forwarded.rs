@@ -75,6 +75,7 @@ impl Operations {
             | Method::AskPublished
             | Method::Enroll
             | Method::Federate
+            | Method::MinioAdmin
             | Method::ReadIndex => {
                 let (id, payload) = (&request.principal_id, &request.payload);
                 let answer = auth::answer(self, method, id, payload, Instant::now() + limit).await;

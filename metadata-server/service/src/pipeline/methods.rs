@@ -54,6 +54,8 @@ macro_rules! method_enum {
             Enroll,
             /// A member has verified a token of an identity provider, and the leader applies its claims.
             Federate,
+            /// A member has verified a request to MinIO's admin API, and the leader runs it.
+            MinioAdmin,
             /// A follower has a batch of reads, and asks the leader how far it must have applied the log.
             ReadIndex,
             /// Members alone, for somebody who has shown a password.
@@ -73,6 +75,7 @@ macro_rules! method_enum {
                 Method::AskPublished,
                 Method::Enroll,
                 Method::Federate,
+                Method::MinioAdmin,
                 Method::ReadIndex,
                 Method::BeginSession,
                 Method::RenewSession,
@@ -90,6 +93,7 @@ macro_rules! method_enum {
                     Method::AskPublished => "AskPublished",
                     Method::Enroll => "Enroll",
                     Method::Federate => "Federate",
+                    Method::MinioAdmin => "MinioAdmin",
                     Method::ReadIndex => "ReadIndex",
                     Method::BeginSession => "BeginSession",
                     Method::RenewSession => "RenewSession",
@@ -117,6 +121,7 @@ macro_rules! method_enum {
                     | Method::AskPublished
                     | Method::Enroll
                     | Method::Federate
+                    | Method::MinioAdmin
                     | Method::ReadIndex => None,
                 }
             }

@@ -107,6 +107,7 @@ macro_rules! decoders {
                 | Method::AskPublished
                 | Method::Enroll
                 | Method::Federate
+                | Method::MinioAdmin
                 | Method::ReadIndex
                 | Method::BeginSession
                 | Method::RenewSession => None,

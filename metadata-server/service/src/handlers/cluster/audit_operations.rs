@@ -18,6 +18,7 @@ const OTHER_OPERATIONS: &[&str] = &[
     "FinishOidc",
     "Join",
     "Login",
+    "MinioAdmin",
     "OpenLink",
     "Recover",
     "RecoverAdmin",

@@ -7,6 +7,7 @@
 //! - `read_tickets`: the same for a download that outlasts an access token.
 //! - `assume_role`: credentials from STS for an S3 key. `session_document`: their policy. `temporary`: what credentials from
 //!   STS need beside a signature.
+//! - `minio_admin`: the commands of `mc admin` that set-up scripts use.
 //! - `published`: published files, which everybody can read.
 //! - [`tickets`]: what a gateway shows afterwards, with each call that it makes for its caller.
 //! - `facts`: what policies look at in a request.
@@ -17,9 +18,10 @@ mod assume_role;
 pub mod decide;
 mod facts;
 mod links;
+pub(crate) mod minio_admin;
 mod published;
 mod read_tickets;
-mod session_document;
+pub(crate) mod session_document;
 mod temporary;
 pub mod tickets;
 mod unlock_tokens;
@@ -84,6 +86,15 @@ impl Gateway for GatewayService {
         let limit = time_limit(request.metadata().as_ref());
         let answer = self.0.assume_role(request.into_inner(), limit).await;
         answer.map(Response::new).map_err(|error| to_status(&error))
+    }
+
+    async fn minio_admin(
+        &self,
+        request: Request<v1::MinioAdminRequest>,
+    ) -> Result<Response<v1::MinioAdminResponse>, Status> {
+        let limit = time_limit(request.metadata().as_ref());
+        let answer = self.0.minio_admin(request.into_inner(), limit).await;
+        answer.map(Response::new).map_err(|error| to_status(&self.0.hand_over(error)))
     }
 
     async fn find_cors(

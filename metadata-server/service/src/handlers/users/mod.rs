@@ -4,6 +4,8 @@ pub mod login;
 pub mod oidc;
 
 pub(crate) mod api_keys;
+mod iam_document;
+mod iam_policies;
 pub mod principals;
 pub mod root_key;
 pub(crate) mod s3_keys;
@@ -17,6 +19,7 @@ pub struct UserParts {
     providers: oidc::Providers,
     /// Held by the STS call that writes to the log.
     sts_writer: tokio::sync::Mutex<()>,
+    pub(super) minio_admin: super::gateway::minio_admin::MinioAdminParts,
 }
 
 impl UserParts {
