@@ -60,6 +60,38 @@ fn like_minio(_: &Context) -> Result<()> {
     Ok(())
 }
 
+pub const SERVE_MC_ADMIN: Scenario = Scenario {
+    name: "serve-mc-admin",
+    about: "The script of a set-up container for MinIO runs twice with mc. Its keys then have their rights and no others. Only the \
+            root key may call, and a replayed request changes nothing.",
+    run: mc_admin,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+fn mc_admin(_: &Context) -> Result<()> {
+    let (folder, mc) =
+        (tempfile::tempdir()?, needs::installed("programs.sh", "chaos/s3/programs.txt")?.join("mc"));
+    let status = script("serve/mc_admin.py", folder.path())?.env("MC", mc).status()?;
+    ensure!(status.success(), "mc_admin.py has failed: see above");
+    Ok(())
+}
+
+pub const SERVE_CONSOLE_ADDRESS: Scenario = Scenario {
+    name: "serve-console-address",
+    about: "Under a Deny by address, the console lists, downloads and uploads for the allowed browser and for no other.",
+    run: console_address,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+fn console_address(_: &Context) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let status = script("serve/console_address.py", folder.path())?.status()?;
+    ensure!(status.success(), "console_address.py has failed: see above");
+    Ok(())
+}
+
 fn addresses(_: &Context) -> Result<()> {
     let folder = tempfile::tempdir()?;
     let python = Command::new(needs::program(&["python3"], "python3")?);

@@ -71,9 +71,12 @@ pub async fn middleware(State(audit): State<Audit>, mut request: Request, next: 
 }
 
 fn named_by_gateway(request: &Request) -> Option<IpAddr> {
-    let named = request.headers().get(dfs_proto::caller_address::HEADER)?;
-    require_peer(request.extensions(), Role::Gateway).ok()?;
-    named.to_str().ok()?.parse().ok()
+    named_caller(request.headers()).filter(|_| require_peer(request.extensions(), Role::Gateway).is_ok())
+}
+
+/// The address that these headers name as the caller's. It counts only from a gateway.
+pub(crate) fn named_caller(headers: &http::HeaderMap) -> Option<IpAddr> {
+    headers.get(dfs_proto::caller_address::HEADER)?.to_str().ok()?.parse().ok()
 }
 
 /// Runs one call of a batch as a request of its own from the same address, and counts its refusal as [`middleware`] would.

@@ -21,6 +21,8 @@ use tokio::time::Instant;
 use super::Operations;
 use super::call::{Call, Who};
 use super::methods::Method;
+use crate::audit::origin;
+use crate::audit::refusals::address_bytes;
 use crate::handlers::gateway::{self, tickets};
 use crate::handlers::users::login::{self, tokens};
 
@@ -48,7 +50,13 @@ pub async fn authenticate(
     let shown = bearer(headers)?;
     if tickets::is_ticket(shown) {
         if by_gateway {
-            return tickets::call(operations, shown, limit).map_err(|error| operations.hand_over(error));
+            let mut call =
+                tickets::call(operations, shown, limit).map_err(|error| operations.hand_over(error))?;
+            // The read tickets of the console have no address.
+            if call.facts.address.is_empty() {
+                call.facts.address = client_of_gateway(headers);
+            }
+            return Ok(call);
         }
         return Err(DfsError::new(ErrorCode::Unauthenticated, "only a gateway can show a ticket"));
     }
@@ -56,10 +64,14 @@ pub async fn authenticate(
     let found = by_credential(operations, shown, limit).await.map_err(|error| operations.hand_over(error));
     let mut call = found?.with_time(limit);
     if by_gateway {
-        // This is the gateway's connection, and nobody has signed from where its client came.
-        call.facts.address = Bytes::new();
+        call.facts.address = client_of_gateway(headers);
     }
     Ok(call)
+}
+
+/// The address of a gateway's client, for policies. Empty unless the gateway names it: its own would meet a condition by chance.
+fn client_of_gateway(headers: &HeaderMap) -> Bytes {
+    origin::named_caller(headers).map(address_bytes).unwrap_or_default()
 }
 
 pub(crate) async fn by_credential(
@@ -163,7 +175,8 @@ fn owner(kv: &dyn KvRead, id: CredentialId, hash: &[u8; 32]) -> Result<Option<Pr
 /// `Authenticate`: to whom the credential `id` belongs. The payload is the hash of an API key, or nothing for a session,
 /// whose token the member has checked. `FindPassword`: the password of the user who is named in the payload. `FindS3Key`:
 /// the S3 key whose id is the payload. `AskPublished`: what a gateway asks about published files. `ReadIndex`: the
-/// position of that state. `Enroll`: a call of the service `Enrollment`. `Federate`: verified claims.
+/// position of that state. `Enroll`: a call of the service `Enrollment`. `Federate`: verified claims. `MinioAdmin`: a command
+/// of `mc admin`.
 pub async fn answer(
     operations: &Operations,
     method: Method,
@@ -171,6 +184,10 @@ pub async fn answer(
     payload: &Bytes,
     deadline: Instant,
 ) -> Result<Bytes, DfsError> {
+    if method == Method::MinioAdmin {
+        // It takes its view when its turn has come.
+        return Box::pin(operations.answer_minio_admin(payload, deadline)).await;
+    }
     let view = operations.parts.consensus.read(deadline).await?;
     match method {
         Method::FindPassword => return login::find_password(&view, payload),
