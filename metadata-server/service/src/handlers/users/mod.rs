@@ -16,7 +16,7 @@ pub struct UserParts {
     passwords: login::Passwords,
     /// Failed logins at this server, and wrong passwords of share links.
     pub(super) attempts: login::Attempts,
-    providers: oidc::Providers,
+    pub(super) providers: oidc::Providers,
     /// Held by the STS call that writes to the log.
     sts_writer: tokio::sync::Mutex<()>,
     pub(super) minio_admin: super::gateway::minio_admin::MinioAdminParts,

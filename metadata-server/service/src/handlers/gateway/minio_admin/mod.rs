@@ -40,12 +40,24 @@ const MAX_WAITING_COMMANDS: usize = 16;
 /// Half of what a message can have.
 const MAX_RESPONSE_BYTES: usize = dfs_types::limits::MAX_GRPC_MESSAGE_BYTES / 2;
 
-/// What the leader keeps for these commands.
-pub struct MinioAdminParts {
+struct CommandQueue {
     /// For commands that run or wait.
     slots: tokio::sync::Semaphore,
     /// A command reads and then makes several calls, so one runs at a time.
     turn: tokio::sync::Mutex<()>,
+}
+
+impl Default for CommandQueue {
+    fn default() -> Self {
+        Self { slots: tokio::sync::Semaphore::new(MAX_WAITING_COMMANDS), turn: Default::default() }
+    }
+}
+
+/// What the leader keeps for these commands.
+pub struct MinioAdminParts {
+    changes: CommandQueue,
+    /// Whoever has seen a read can repeat it. That must not keep a change from spending its signature.
+    reads: CommandQueue,
     /// Opening a body takes 64 MiB, and goes on if its caller has gone.
     opener: BlockingPool,
 }
@@ -53,8 +65,8 @@ pub struct MinioAdminParts {
 impl Default for MinioAdminParts {
     fn default() -> Self {
         Self {
-            slots: tokio::sync::Semaphore::new(MAX_WAITING_COMMANDS),
-            turn: Default::default(),
+            changes: CommandQueue::default(),
+            reads: CommandQueue::default(),
             opener: BlockingPool::new(1, 1),
         }
     }
@@ -100,11 +112,12 @@ impl Operations {
 
     async fn run_minio_admin(&self, request: v1::MinioAdminRequest, deadline: Instant) -> Outcome<Vec<u8>> {
         let parts = &self.parts.users.minio_admin;
-        let busy = || DfsError::new(ErrorCode::Overloaded, "too many `mc admin` commands wait: retry later");
-        let _slot = parts.slots.try_acquire().map_err(|_| busy())?;
-        let _turn = tokio::time::timeout_at(deadline, parts.turn.lock()).await.map_err(|_| busy())?;
-        let view = self.parts.consensus.read(deadline).await?;
         let shown = request.signature.as_ref().ok_or(AdmitRefusal::Malformed)?;
+        let queue = if signature::asks_to_read(shown) { &parts.reads } else { &parts.changes };
+        let busy = || DfsError::new(ErrorCode::Overloaded, "too many `mc admin` commands wait: retry later");
+        let _slot = queue.slots.try_acquire().map_err(|_| busy())?;
+        let _turn = tokio::time::timeout_at(deadline, queue.turn.lock()).await.map_err(|_| busy())?;
+        let view = self.parts.consensus.read(deadline).await?;
         let key = signing_row(&view, credential_id(&shown.access_key).ok_or(AdmitRefusal::UnknownKey)?)?;
         let signed = signature::verify(self, &view, key, &request)?;
         if !signed.command.is_read() {

@@ -55,7 +55,51 @@ fn parsed(json: &[u8]) -> Value {
     serde_json::from_slice(json.strip_prefix("\u{feff}".as_bytes()).unwrap_or(json)).unwrap_or_default()
 }
 
+/// The `Id` that an import has given the policy, which is `imported DIGEST NAME at SERVER`, and the name in it.
+fn import_mark(row: &v1::IamPolicyRow) -> Option<(String, String)> {
+    let document = parsed(json_of(row));
+    let id = document["Id"].as_str()?;
+    let (_, label) = id.strip_prefix("imported ")?.split_once(' ')?;
+    let (source, _) = label.rsplit_once(" at ")?;
+    Some((id.to_owned(), source.to_owned()))
+}
+
+fn is_import_of(row: &v1::IamPolicyRow, name: &str) -> bool {
+    import_mark(row).is_some_and(|(_, source)| source == name)
+}
+
+/// The order of attaching: policies that only deny, then those that do both, then the rest.
+fn attach_rank(row: Option<&v1::IamPolicyRow>) -> u8 {
+    let Some(content) = row.and_then(|row| row.content.as_ref()) else { return 2 };
+    match content.statements.iter().filter(|one| one.denies).count() {
+        0 => 2,
+        denies if denies < content.statements.len() => 1,
+        _ => 0,
+    }
+}
+
 impl AdminContext<'_> {
+    /// An import calls MinIO's `ops` `ops-2` if the name is taken. A script that says `ops` could then mean either.
+    fn check_unambiguous(&self, name: &str) -> Outcome<()> {
+        if query::iam_policy(&self.view, name)?.is_some_and(|row| is_import_of(&row, name)) {
+            return Ok(());
+        }
+        let prefix = format!("{name}-");
+        let mut after = prefix.clone();
+        loop {
+            let mut page = query::iam_policies(&self.view, Some(after.as_str()), PAGE)?;
+            page.retain(|row| row.name.starts_with(&prefix));
+            if let Some(row) = page.iter().find(|row| is_import_of(row, name)) {
+                return Err(invalid(format!(
+                    "an import has stored MinIO's policy {name:?} as {:?}: use that name, or `dfsctl policy`",
+                    row.name
+                )));
+            }
+            let Some(last) = page.pop() else { return Ok(()) };
+            after = last.name;
+        }
+    }
+
     /// The stored policy. Another user's is refused, because it opens that user's buckets and not those that the script has made.
     fn own_policy(&self, name: &str) -> Outcome<Option<v1::IamPolicyRow>> {
         match query::iam_policy(&self.view, name)? {
@@ -73,7 +117,7 @@ impl AdminContext<'_> {
         Ok(())
     }
 
-    /// Replaces the document of a policy that exists.
+    /// Replaces the document of a policy that exists. An import's mark stays, so the next import sees a policy that was changed here.
     pub(super) async fn create_policy(&self) -> Outcome<()> {
         let name = self.parameter("name")?;
         if name.contains(',') {
@@ -83,8 +127,13 @@ impl AdminContext<'_> {
         }
         let text =
             std::str::from_utf8(&self.body).map_err(|_| malformed("the policy is not UTF-8".into()))?;
-        let document = translated(text)?;
-        self.own_policy(name)?;
+        let mut document = translated(text)?;
+        self.check_unambiguous(name)?;
+        if let Some((id, _)) = self.own_policy(name)?.as_ref().and_then(import_mark) {
+            let mut marked = parsed(document.as_bytes());
+            marked["Id"] = Value::String(id);
+            document = marked.to_string();
+        }
         self.put_policy(name, document).await
     }
 
@@ -130,6 +179,9 @@ impl AdminContext<'_> {
             ("", group) if !group.is_empty() => self.own_group(group)?,
             _ => return Err(invalid("name either a user or a group")),
         };
+        for name in &asked.policies {
+            self.check_unambiguous(name)?;
+        }
         let is_attached = |name: &String| holder.attachments.iter().any(|known| known.name == *name);
         let names: Vec<String> =
             asked.policies.into_iter().filter(|name| is_attached(name) != attached).collect();
@@ -146,8 +198,17 @@ impl AdminContext<'_> {
             }
             self.store_builtins(&names).await?;
         }
+        // Each is a call of its own, and any can fail. So Denies come first and go last.
+        let mut ordered = Vec::new();
         for name in &names {
-            let (name, with) = (name.clone(), holder.name.clone());
+            ordered.push((attach_rank(query::iam_policy(&self.view, name)?.as_ref()), name.clone()));
+        }
+        ordered.sort();
+        if !attached {
+            ordered.reverse();
+        }
+        for (_, name) in ordered {
+            let with = holder.name.clone();
             self.change(|mutation| v1::AttachIamPolicyRequest { mutation, name, with, attached }).await?;
         }
         let field = if attached { "policiesAttached" } else { "policiesDetached" };
@@ -170,6 +231,12 @@ impl AdminContext<'_> {
     /// As for an import, a group with other members is not MinIO's, whatever its name.
     fn own_group(&self, name: &str) -> Outcome<v1::PrincipalRow> {
         let group = self.group(name)?;
+        if self.operations.parts.users.providers.maps_to(&group.name) {
+            return Err(invalid(format!(
+                "single sign-on adds members to the group {}: use `dfsctl policy`",
+                group.name
+            )));
+        }
         for member in self.users_where(|user| user.groups.contains(&group.principal_id))? {
             if !self.is_minio_user(&member)? {
                 return Err(invalid(format!(
@@ -179,5 +246,34 @@ impl AdminContext<'_> {
             }
         }
         Ok(group)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn row(json: &str, denies: &[bool]) -> v1::IamPolicyRow {
+        let statements =
+            denies.iter().map(|&denies| v1::PolicyStatement { denies, ..Default::default() }).collect();
+        let content = v1::IamDocument { json: json.to_owned().into(), statements };
+        v1::IamPolicyRow { content: Some(content), ..Default::default() }
+    }
+
+    #[test]
+    fn denies_are_attached_first() {
+        let rank = |denies: &[bool]| attach_rank(Some(&row("{}", denies)));
+        assert!(rank(&[true]) < rank(&[false, true]));
+        assert!(rank(&[false, true]) < rank(&[false]));
+        assert_eq!(attach_rank(None), rank(&[false]));
+    }
+
+    #[test]
+    fn the_mark_of_an_import_names_its_source() {
+        let imported = row(r#"{"Id": "imported 0123456789abcdef ops at http://minio:9000"}"#, &[]);
+        assert!(is_import_of(&imported, "ops"));
+        assert!(!is_import_of(&imported, "ops-2"));
+        assert!(!is_import_of(&row(r#"{"Id": "ops"}"#, &[]), "ops"));
+        assert!(!is_import_of(&row("{}", &[]), "ops"));
     }
 }

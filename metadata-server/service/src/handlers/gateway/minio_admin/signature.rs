@@ -20,7 +20,7 @@ use crate::handlers::gateway::decide::secret_of;
 use crate::pipeline::Operations;
 
 /// A used signature is remembered for `REQUEST_WINDOW` log entries. A busy cluster can write that many in the 15 minutes that
-/// S3 allows, but not in this time.
+/// S3 allows, but not in this time before and after the date of a signature.
 const MAX_CHANGE_AGE_MS: u64 = 2 * 60_000;
 
 pub(super) struct SignedCommand {
@@ -61,11 +61,20 @@ pub(super) fn verify(
     Ok(SignedCommand { command, request: read, root, access_key: shown.access_key.clone(), secret })
 }
 
+/// Whether the text asks for a read. It proves nothing about the caller.
+pub(super) fn asks_to_read(shown: &v1::SignatureV4) -> bool {
+    let command = sigv4::read(shown, "").and_then(|(_, request)| command_of(&request));
+    command.is_some_and(|command| command.is_read())
+}
+
+fn command_of(request: &S3Request) -> Option<AdminCommand> {
+    AdminCommand::of(&request.method, &format!("/{}/{}", request.bucket, request.key))
+}
+
 /// What the signed text asks for, if it is recent and covers this body.
 fn read(shown: &v1::SignatureV4, body: &[u8], now_ms: u64) -> Outcome<(AdminCommand, S3Request)> {
     let (validity, request) = sigv4::read(shown, "").ok_or(AdmitRefusal::Malformed)?;
-    let path = format!("/{}/{}", request.bucket, request.key);
-    let command = AdminCommand::of(&request.method, &path).ok_or(AdmitRefusal::Malformed)?;
+    let command = command_of(&request).ok_or(AdmitRefusal::Malformed)?;
     let last_line = format!("\n{}", hex(digest(&SHA256, body).as_ref()));
     let covers_body = body.len() <= MAX_BODY_BYTES && shown.request.ends_with(last_line.as_bytes());
     if !covers_body || request.parameter("X-Amz-Expires").is_some() {
@@ -75,8 +84,9 @@ fn read(shown: &v1::SignatureV4, body: &[u8], now_ms: u64) -> Outcome<(AdminComm
     }
     validity.check(now_ms)?;
     let signed_ms = dates::read_basic(&shown.time).ok_or(AdmitRefusal::Malformed)?;
-    if !command.is_read() && now_ms.saturating_sub(signed_ms) > MAX_CHANGE_AGE_MS {
-        let why = "a change must have been signed in the last 2 minutes: check the clock of this machine";
+    if !command.is_read() && now_ms.abs_diff(signed_ms) > MAX_CHANGE_AGE_MS {
+        let why =
+            "a change must be dated within 2 minutes of the server's time: check the clock of this machine";
         return Err(Failure::minio(403, "RequestTimeTooSkewed", why));
     }
     Ok((command, request))
@@ -120,14 +130,28 @@ mod tests {
     /// 2026-01-02T03:04:05Z
     const SIGNED_MS: u64 = 1_767_323_045_000;
 
-    fn is_read(line: &str, hash: &str, body: &[u8], age_ms: u64) -> bool {
-        let shown = v1::SignatureV4 {
+    fn shown(line: &str, hash: &str) -> v1::SignatureV4 {
+        v1::SignatureV4 {
             time: "20260102T030405Z".into(),
             scope: "20260102//s3/aws4_request".into(),
             request: format!("{line}\nhost:here\n\nhost\n{hash}").into(),
             ..Default::default()
-        };
-        read(&shown, body, SIGNED_MS + age_ms).is_ok()
+        }
+    }
+
+    fn is_read(line: &str, hash: &str, body: &[u8], age_ms: u64) -> bool {
+        read(&shown(line, hash), body, SIGNED_MS + age_ms).is_ok()
+    }
+
+    #[test]
+    fn a_change_is_not_dated_far_ahead() {
+        let hash = hex(digest(&SHA256, b"").as_ref());
+        let put = shown("PUT\n/minio/admin/v3/add-canned-policy\nname=a", &hash);
+        let get = shown("GET\n/minio/admin/v3/list-users\n", &hash);
+        assert!(asks_to_read(&get) && !asks_to_read(&put));
+        assert!(read(&put, b"", SIGNED_MS - MAX_CHANGE_AGE_MS).is_ok());
+        assert!(read(&put, b"", SIGNED_MS - MAX_CHANGE_AGE_MS - 1).is_err());
+        assert!(read(&get, b"", SIGNED_MS - MAX_CHANGE_AGE_MS - 1).is_ok());
     }
 
     #[test]

@@ -4,6 +4,7 @@
 //! that these commands or an import give it. Only administrators can import a key. All other users are out of reach.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
@@ -14,6 +15,7 @@ use s3_protocol::minio_admin::valid_name;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server_kit::credentials::equal;
+use tokio::time::Instant;
 use zeroize::Zeroizing;
 
 use super::AdminContext;
@@ -21,12 +23,15 @@ use super::outcome::{Failure, Outcome, invalid, too_long};
 use crate::handlers::gateway::decide::secret_of;
 use crate::handlers::gateway::signing_row;
 use crate::handlers::users::s3_keys::credential_id;
+use crate::pipeline::Call;
 
 /// Rows of users and groups that a list looks at.
 const MAX_SCANNED_PRINCIPALS: usize = 20_000;
 const PAGE: usize = 1000;
 /// Of `app`, `app-2`, `app-3` and so on, the first free name is taken.
 const MAX_NAME_NUMBER: u32 = 999;
+/// For removing a half-made user. The deadline of the command may be why it failed.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -138,7 +143,10 @@ impl AdminContext<'_> {
         let equipped = self.equip(&user, name, &secret_key, disabled).await;
         if equipped.is_err() {
             // If this fails too, a user without rights stays, of whom nobody has a credential.
-            let _ = self.change(|mutation| v1::RemovePrincipalRequest { mutation, name: user.name }).await;
+            let call = Call { deadline: Instant::now() + CLEANUP_TIMEOUT, ..self.call.clone() };
+            let mutation = Some(self.operations.new_mutation());
+            let _ =
+                self.operations.call(&call, v1::RemovePrincipalRequest { mutation, name: user.name }).await;
         }
         Ok(equipped?)
     }

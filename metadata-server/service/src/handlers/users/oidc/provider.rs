@@ -51,6 +51,11 @@ impl Providers {
         all.collect::<Result<_, _>>().map(Self)
     }
 
+    /// Whether a provider's claims can make users members of this group.
+    pub(crate) fn maps_to(&self, group: &str) -> bool {
+        self.0.iter().any(|provider| provider.settings.groups.values().any(|ours| ours == group))
+    }
+
     /// A provider for logins. An empty name stands for the only one.
     pub(super) fn named(&self, name: &str) -> Result<&Arc<Provider>, DfsError> {
         let all: Vec<_> = self.0.iter().filter(|provider| !provider.settings.client_id.is_empty()).collect();
