@@ -30,8 +30,7 @@ impl Comparison<'_> {
     /// Adds what these changes would do to the copies.
     pub async fn note_changes(&self, batch: &[Change], noted: &mut Changes) -> Result<(), CliError> {
         let free = MAX_NOTED_CHANGES - noted.added.len() - noted.replaced.len() - noted.deleted.len();
-        let batch =
-            batch.iter().filter(|change| matches!(change.action, Some(Action::Copy | Action::Delete)));
+        let batch = batch.iter().filter(|change| is_noted(change));
         let pairs = stream::iter(batch.take(free)).map(|Change { file, copy, .. }| async move {
             let copy = copy.as_ref().and_then(|copy| Some((copy, self.rules.markers.copied_version(copy)?)));
             let file = file.as_ref().map(|file| (file, file.version));
@@ -48,6 +47,11 @@ impl Comparison<'_> {
         }
         Ok(())
     }
+}
+
+/// A file that cannot be copied is noted as an added one that fails. So the delete of its old name waits, and it is no twin.
+fn is_noted(change: &Change) -> bool {
+    change.failure.is_some() || change.action.is_some_and(|action| action != Action::Relabel)
 }
 
 /// `file` comes with its version at the source.
@@ -146,6 +150,11 @@ impl LossGuard {
         changes
     }
 
+    /// The deleted paths whose new name is late, or among `undone`.
+    fn unarrived(&self, undone: &HashSet<u64>) -> HashSet<u64> {
+        &self.count(&self.without(undone)).1.gone - &self.forecast().gone
+    }
+
     /// Fails if the mirror must stop.
     pub fn check(&self, destination: Target<'_>) -> Result<(), CliError> {
         let Outcome { gone, exceeded } = self.forecast();
@@ -176,8 +185,7 @@ impl LossGuard {
         comparison: &Comparison<'_>,
         copied: &Applied,
     ) -> Result<(Waiting, Losses), CliError> {
-        let (expected, actual) = (self.forecast().gone, self.count(&self.without(&copied.undone)).1.gone);
-        let unarrived = &actual - &expected;
+        let unarrived = self.unarrived(&copied.undone);
         let (planned, Outcome { gone, exceeded }) = self.count(&self.without(&(&copied.undone | &unarrived)));
         let gone = gone.len() as u64 + self.plan.other_deletes;
         let waiting =
@@ -209,5 +217,28 @@ impl LossGuard {
         let mut done = self.without(&applied.undone);
         done.other_deletes = applied.deleted.saturating_sub(done.deleted.len() as u64);
         self.count(&done).0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The new name passed for a twin, so the only copy of the content was deleted.
+    #[test]
+    fn the_delete_waits_after_a_rename_onto_a_name_in_conflict() {
+        let with = |action| Change { action, ..Change::default() };
+        assert!(is_noted(&with(Some(Action::Conflict))) && is_noted(&with(Some(Action::StaleSource))));
+        assert!(is_noted(&Change { failure: Some(CliError::failed("refused".to_owned())), ..with(None) }));
+        assert!(!is_noted(&with(Some(Action::Relabel))) && !is_noted(&with(None)));
+
+        let (old, new) = (Entry::new("/b/a", b"x", 1, 1, 0), Entry::new("/b/b", b"x", 1, 2, 0));
+        let mut before = Losses::default();
+        before.take_census(10, 1, 0);
+        let plan = Changes { added: vec![new], deleted: vec![old], ..Changes::default() };
+        let guard =
+            LossGuard { before, plan, late_twins: Vec::new(), copies: 10, added: 0, position: 2, now_ms: 0 };
+        assert_eq!(guard.unarrived(&HashSet::from([new.path])), HashSet::from([old.path]));
+        assert!(guard.unarrived(&HashSet::new()).is_empty());
     }
 }

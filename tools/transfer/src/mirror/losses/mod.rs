@@ -3,7 +3,8 @@
 //!
 //! Before a pass changes anything, it takes a census of the copies. **No census may lose over half of its files.** Later files are
 //! not in it, so they neither make up for a loss, nor count when they go. A file is lost if it is deleted, or both renamed and
-//! overwritten. It is not if its content lives on under another name, or once a new file of its series has come.
+//! overwritten. It is not if its content lives on under another name. A new file of its series makes up for it only in censuses
+//! that are old for the file's age, because a rotation deletes at the pace of that age.
 //!
 //! Any bucket may turn over in time, so a loss counts only in recent censuses, and in older ones the older the file was. An
 //! overwrite alone is no loss, because many buckets are rewritten all day.
@@ -26,6 +27,8 @@ pub(super) const DAY_MS: u64 = 24 * HOUR_MS;
 const MAX_CENSUS_AGE_MS: u64 = 30 * DAY_MS;
 /// A loss reaches back by a day, or by this part of the file's age. So a steady turnover loses at most this part of a census.
 const AGE_DIVISOR: u64 = 4;
+/// A series makes up for no loss in the censuses of this last part of the file's age. With a quarter, a rotation of four would stop.
+const ROTATION_DIVISOR: u64 = 8;
 /// A rename and an overwrite of one file belong together within this time.
 const FOLLOW_MS: u64 = HOUR_MS;
 /// These three bound the checkpoint, which each pass writes.
@@ -76,6 +79,7 @@ pub(super) struct Census {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Followed {
     original: Entry,
+    /// Of its last change.
     since_ms: u64,
     is_renamed: bool,
     is_edited: bool,
@@ -87,6 +91,9 @@ struct Loss {
     series: u64,
     /// The numbers of the first and the last census in which it counts.
     censuses: (u64, u64),
+    /// A new file of its series revokes it only in the censuses below this number.
+    #[serde(default)]
+    rotated_below: u64,
 }
 
 pub(super) struct Outcome {
@@ -105,7 +112,7 @@ impl Losses {
     pub fn take_census(&mut self, copies: u64, position: u64, now_ms: u64) {
         let clock_ms = self.stopped_ms.unwrap_or(now_ms);
         self.censuses.retain(|census| clock_ms.saturating_sub(census.unix_ms) <= MAX_CENSUS_AGE_MS);
-        self.followed.retain(|_, file| clock_ms.saturating_sub(file.since_ms) <= FOLLOW_MS);
+        self.followed.retain(|_, file| clock_ms.saturating_sub(file.since_ms) <= MAX_CENSUS_AGE_MS);
         let oldest = self.censuses.first().map_or(u64::MAX, |census| census.number);
         self.revocable.retain(|loss| loss.censuses.1 >= oldest);
         let number = self.censuses.last().map_or(0, |last| last.number + 1);
@@ -135,21 +142,21 @@ impl Losses {
     pub fn count(&mut self, changes: &Changes, now_ms: u64) -> Outcome {
         let clock_ms = self.stopped_ms.unwrap_or(now_ms);
         let lost_before: Vec<u64> = self.censuses.iter().map(|census| census.lost).collect();
-        let untouched =
-            |original| Followed { original, since_ms: now_ms, is_renamed: false, is_edited: false };
         for (old, new) in &changes.replaced {
+            let mut file = self.take_followed(*old, clock_ms);
             // Many programs create a file empty, and then write it.
-            if old.size > 0 && (old.content.is_none() || old.content != new.content) {
-                let file = self.followed.remove(&old.path).unwrap_or_else(|| untouched(*old));
-                self.follow(old.path, Followed { is_edited: true, ..file }, clock_ms);
+            file.is_edited |= old.size > 0 && (old.content.is_none() || old.content != new.content);
+            if file.original.size == 0 {
+                (file.original.size, file.original.content) = (new.size, new.content);
             }
+            self.follow(old.path, file, clock_ms);
         }
         let (mut heirs, mut gone, mut moved) = (Heirs::of(changes), HashSet::new(), HashSet::new());
         let mut deleted = changes.deleted.clone();
         // Of two files with one heir, the younger one is in fewer censuses.
         deleted.sort_by_key(|old| old.version);
         for old in deleted {
-            let file = self.followed.remove(&old.path).unwrap_or_else(|| untouched(old));
+            let file = self.take_followed(old, clock_ms);
             let (heir, identity) = (heirs.take(&old), (old.version, old.size, old.content));
             if let Some(Heir::Twin(_, position)) = heir {
                 self.merge_twins(old.version.max(position));
@@ -179,6 +186,17 @@ impl Losses {
         Outcome { gone, exceeded: exceeded.map(|(census, _)| *census) }
     }
 
+    /// What `copy` stands for. After [`FOLLOW_MS`] without a change, only its age and its place in the censuses remain.
+    fn take_followed(&mut self, mut copy: Entry, clock_ms: u64) -> Followed {
+        if let Some(file) = self.followed.remove(&copy.path) {
+            if clock_ms.saturating_sub(file.since_ms) <= FOLLOW_MS {
+                return Followed { since_ms: clock_ms, ..file };
+            }
+            (copy.version, copy.written_ms) = (file.original.version, file.original.written_ms);
+        }
+        Followed { original: copy, since_ms: clock_ms, is_renamed: false, is_edited: false }
+    }
+
     fn follow(&mut self, path: u64, file: Followed, clock_ms: u64) {
         if file.is_renamed && file.is_edited {
             self.lose(&file.original, clock_ms);
@@ -195,9 +213,13 @@ impl Losses {
     }
 
     fn lose(&mut self, file: &Entry, clock_ms: u64) {
-        let reach_ms = (clock_ms.saturating_sub(file.written_ms) / AGE_DIVISOR).max(DAY_MS);
+        let age_ms = clock_ms.saturating_sub(file.written_ms);
+        let reach_ms = (age_ms / AGE_DIVISOR).max(DAY_MS);
         if let Some(censuses) = self.add_lost(1, file.version, clock_ms.saturating_sub(reach_ms)) {
-            self.revocable.push(Loss { content: file.content, series: file.series, censuses });
+            let recent_ms = clock_ms - age_ms / ROTATION_DIVISOR;
+            let recent = self.censuses.iter().find(|census| census.unix_ms > recent_ms);
+            let rotated_below = recent.map_or(censuses.1 + 1, |census| census.number);
+            self.revocable.push(Loss { content: file.content, series: file.series, censuses, rotated_below });
         }
     }
 
@@ -212,7 +234,7 @@ impl Losses {
         Some((first, last))
     }
 
-    /// Each new file revokes the last loss of its content, or else of its series.
+    /// Each new file revokes the last loss of its content, or else that of its series in the older censuses.
     fn revoke(&mut self, new_files: &[Entry]) {
         let (mut by_content, mut by_series) = (HashMap::<_, Vec<_>>::new(), HashMap::<_, Vec<_>>::new());
         for (at, loss) in self.revocable.iter().enumerate() {
@@ -227,7 +249,8 @@ impl Losses {
         for new in new_files {
             let returned = take(by_content.get_mut(&new.content).filter(|_| new.content.is_some()));
             let Some(loss) = returned.or_else(|| take(by_series.get_mut(&new.series))) else { continue };
-            let numbers = loss.censuses.0..=loss.censuses.1;
+            let end = if returned.is_some() { loss.censuses.1 + 1 } else { loss.rotated_below };
+            let numbers = loss.censuses.0..end;
             for census in self.censuses.iter_mut().filter(|census| numbers.contains(&census.number)) {
                 census.lost = census.lost.saturating_sub(1);
             }

@@ -137,6 +137,57 @@ fn new_files_that_all_come_first_make_up_for_nothing() {
     assert!(!world.pass(HOUR_MS));
 }
 
+/// Each upload revoked the loss of an original, because all of them are one series.
+#[test]
+fn new_files_of_a_series_do_not_make_up_for_old_ones_that_go_fast() {
+    let numbered: fn(u64) -> String = |number| format!("IMG_{number:04}.jpg");
+    let hashed: fn(u64) -> String = |number| format!("uploads/{:016x}.jpg", digest(number.to_le_bytes()));
+    for (name, age_ms) in [(numbered, 365 * DAY_MS), (hashed, 365 * DAY_MS), (hashed, 2 * HOUR_MS)] {
+        let mut world = World::mirrored(0);
+        (0..100).for_each(|number| world.write(&name(number)));
+        assert!(world.pass(0));
+        world.now_ms += age_ms;
+        for number in 0..100 {
+            world.write(&name(100 + number));
+            world.delete(&name(number));
+            world.pass(5 * SECOND_MS);
+            world.restart();
+        }
+        assert_eq!(world.originals(100), 50, "{} after {age_ms} ms", name(0));
+    }
+}
+
+const REWRITE_AND_DELETE: [Step; 2] =
+    [|world, old, _| world.copy(old, old), |world, old, _| world.delete(old)];
+const RENAME_AND_DELETE: [Step; 2] =
+    [|world, old, new| world.rename(old, new), |world, _, new| world.delete(new)];
+
+/// The new version was in no earlier census.
+#[test]
+fn a_rewrite_with_the_same_content_does_not_hide_a_delete() {
+    assert_eq!(attack(&mut World::mirrored(20), 20, REWRITE_AND_DELETE, SECOND_MS), 10);
+}
+
+#[test]
+fn a_delete_counts_also_hours_after_a_rewrite_or_a_rename() {
+    for (steps, expected) in [(REWRITE_AND_DELETE, 10), (RENAME_AND_DELETE, 10), (ATTACKS[4].1, 9)] {
+        let mut world = World::mirrored(20);
+        world.now_ms += 120 * DAY_MS;
+        assert_eq!(attack(&mut world, 20, steps, 2 * HOUR_MS), expected);
+    }
+}
+
+#[test]
+fn a_file_may_be_edited_hours_after_its_rename() {
+    let mut world = World::mirrored(10);
+    (0..10).for_each(|number| world.rename(&format!("f{number}"), &format!("g{number}")));
+    assert!(world.pass(SECOND_MS));
+    (0..10).for_each(|number| world.write(&format!("g{number}")));
+    assert!(world.pass(2 * HOUR_MS));
+    (0..10).for_each(|number| world.rename(&format!("g{number}"), &format!("a/g{number}")));
+    assert!(world.pass(SECOND_MS));
+}
+
 #[test]
 fn files_with_a_twin_are_protected_once_the_twin_is_gone() {
     let mut world = World::mirrored(20);
@@ -174,12 +225,15 @@ fn files_may_be_edited_and_moved_to_another_folder() {
 }
 
 #[test]
-fn numbered_files_rotate_at_any_speed_and_others_after_three_days() {
+fn numbered_files_rotate_at_any_steady_pace_and_others_after_three_days() {
     let numbered: fn(u64) -> String = |number| format!("backup-{number}.tar");
     let unlike: fn(u64) -> String = |number| "x".repeat(number as usize + 1);
-    for (name, kept, pause_ms, goes_on) in
-        [(numbered, 7, SECOND_MS, true), (unlike, 72, HOUR_MS / 2, true), (unlike, 7, SECOND_MS, false)]
-    {
+    for (name, kept, pause_ms, goes_on) in [
+        (numbered, 4, SECOND_MS, true),
+        (numbered, 7, SECOND_MS, true),
+        (unlike, 72, HOUR_MS / 2, true),
+        (unlike, 7, SECOND_MS, false),
+    ] {
         let mut world = World::mirrored(0);
         let went_on = (0..400_u64).all(|number| {
             world.write(&name(number));
