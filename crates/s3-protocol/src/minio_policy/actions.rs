@@ -121,7 +121,8 @@ impl<'s> Actions<'s> {
     }
 
     pub fn is_every(&self) -> bool {
-        self.named.iter().any(|pattern| matches(pattern, "s3:*"))
+        // `s3:?` fits that text too, and names no action.
+        self.named.iter().any(|pattern| matches(pattern, "s3:*")) && known().all(|action| self.has(action))
     }
 
     /// The names here.

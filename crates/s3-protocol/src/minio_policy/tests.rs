@@ -97,6 +97,11 @@ fn only_who_may_set_the_bucket_policy_may_set_acls() {
 }
 
 #[test]
+fn a_question_mark_is_not_every_action() {
+    check("Allow ?,PutObject *", &["Allow PutObject *"], 1);
+}
+
+#[test]
 fn not_action_is_spelled_out() {
     check("Allow !Put*,Delete*,Bypass*,GetObjectVersion b/a", &["Allow GetObjectTagging b/a"], 0);
     check(

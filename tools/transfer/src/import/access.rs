@@ -116,6 +116,11 @@ pub(super) async fn ignore_public_acls(client: &Client, bucket: &str) -> Result<
     add_block(client, bucket, PublicAccessBlock { ignore_lists: true, ..Default::default() }).await
 }
 
+pub(super) async fn honours_public_acls(client: &Client, bucket: &str) -> Result<bool, CliError> {
+    let access = client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?;
+    Ok(!access.block.unwrap_or_default().ignore_lists)
+}
+
 async fn add_block(client: &Client, bucket: &str, more: PublicAccessBlock) -> Result<(), CliError> {
     // The import's other settings may have added to it meanwhile.
     let here =

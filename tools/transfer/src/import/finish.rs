@@ -6,7 +6,7 @@ use dfs_client::{BucketOptions, Client, DfsError, ErrorCode};
 use tool_kit::CliError;
 
 use super::Importer;
-use super::access::{BucketAccess, ignore_public_acls};
+use super::access::{BucketAccess, honours_public_acls, ignore_public_acls};
 use super::all::BucketSettings;
 use super::pass::PassMode;
 use super::pending::PendingChanges;
@@ -35,6 +35,7 @@ pub async fn finish_without_source(
     let import = with_open_import(client, bucket).await?;
     let mut report = ImportReport::new(bucket, false);
     report.ignores_public_acls = import.finished_unix_ms == 0;
+    report.honours_public_acls = !report.ignores_public_acls && honours_public_acls(client, bucket).await?;
     confirm(&report).await?;
     if report.ignores_public_acls {
         ignore_public_acls(client, bucket).await?;
@@ -116,6 +117,7 @@ impl Importer<'_> {
         for Remark { what, why } in remarks.left_out.iter().filter(|_| settings.is_none()) {
             report.fail(self.path(""), KeyState::Failed, CliError::failed(format!("{what}: {why}")));
         }
+        report.honours_public_acls = survey.settled_unix_ms != 0 && honours_public_acls(client, name).await?;
         let accepted = summarize(&mut report);
         report.map = Some(self.write_map(map.clone()).await?);
         if report.is_incomplete() && !options.allow_incomplete {
@@ -146,8 +148,10 @@ impl Importer<'_> {
         }
 
         if !report.deletions.is_empty() {
-            self.apply_deletions(&report).await?;
+            // If one fails, those before it are in the trash already.
+            let deleted = self.apply_deletions(&report).await;
             self.write_map(map).await?;
+            deleted?;
         }
         if let Some(access) = &access {
             access.apply(self, settings.is_none()).await.map_err(|error| {

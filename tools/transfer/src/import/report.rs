@@ -47,6 +47,9 @@ pub struct ImportReport {
     pub access: Option<AccessSummary>,
     /// `finish` sets `IgnorePublicAcls`.
     pub ignores_public_acls: bool,
+    /// The import was reopened, and the bucket lacks `IgnorePublicAcls`.
+    #[serde(skip)]
+    pub(super) honours_public_acls: bool,
     pub map: Option<PathBuf>,
     pub seconds: f64,
     /// All of `deleted_at_source`.
@@ -255,6 +258,9 @@ impl ImportReport {
         text.extend(self.access.iter().map(|access| format!("\n{access}")));
         if self.ignores_public_acls {
             text += "\npublic ACLs: ignored (IgnorePublicAcls), so an upload with public-read stays private";
+        }
+        if self.honours_public_acls {
+            text += "\npublic ACLs: IgnorePublicAcls was off before this run, so an upload with public-read may be published";
         }
         text.extend(self.locks.iter().map(|locks| format!("\n{locks}")));
         text.extend(self.map.iter().map(|map| format!("\nold and new version ids are in {}", map.display())));

@@ -135,12 +135,16 @@ impl<'r> ServerImport<'r> {
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ServerReport, CliError> {
         if let Some(mut iam) = self.iam.take() {
+            let mut remarks = std::mem::take(&mut self.remarks);
+            principals::narrow(&self.client, &iam, &mut remarks).await?;
             // A policy can name only buckets that exist. One that fails here is tried and reported below.
             for bucket in &self.buckets {
                 self.begin(bucket).await.ok();
             }
-            let mut remarks = std::mem::take(&mut self.remarks);
-            self.put_policies(&mut iam, &mut remarks).await?;
+            // A new policy has no holders yet. An earlier one may get wider, so it waits until rights have been taken away.
+            self.put_policies(&mut iam, false, &mut remarks).await?;
+            principals::take_rights(&self.client, &iam).await?;
+            self.put_policies(&mut iam, true, &mut remarks).await?;
             principals::apply(&self.client, &mut iam, &mut remarks).await?;
             self.remove_compiled(&iam).await?;
             (self.iam, self.remarks) = (Some(iam), remarks);

@@ -95,9 +95,11 @@ impl ServerImport<'_> {
         PolicyReach::Only(names.into_iter().cloned().collect())
     }
 
+    /// Writes either the policies that an earlier run has `stored`, or the new ones.
     pub(super) async fn put_policies(
         &self,
         iam: &mut IamPlan,
+        stored: bool,
         remarks: &mut Remarks,
     ) -> Result<(), CliError> {
         let options = |policy: &PlannedPolicy| IamPolicyOptions {
@@ -106,7 +108,9 @@ impl ServerImport<'_> {
         };
         let options: Vec<_> = iam.policies.iter().map(options).collect();
         for (policy, options) in iam.policies.iter_mut().zip(options) {
-            put(&self.client, policy, &options, remarks).await?;
+            if policy.stored.is_some() == stored {
+                put(&self.client, policy, &options, remarks).await?;
+            }
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! Reads the users, groups and policies of the cluster, and makes or changes those of the plan.
 //!
 //! A new user gets its keys last. So one that an interrupted run leaves half made has no credential, and the next run makes
-//! another. An existing key gets its policy first, before its user gets rights that the key must not have.
+//! another. For existing users, `narrow` and `take_rights` come before any policy gets wider or gains a holder in `apply`.
 
 use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions, v1};
 use dfs_types::limits::MAX_CREDENTIAL_LIFETIME_MS;
@@ -40,17 +40,46 @@ pub(super) async fn directory(client: &Client) -> Result<Directory, CliError> {
     Ok(directory)
 }
 
+/// Disables users, and replaces the secrets and policies of their keys.
+pub(super) async fn narrow(client: &Client, plan: &IamPlan, remarks: &mut Remarks) -> Result<(), CliError> {
+    for user in &plan.users {
+        if let Some(here) = &user.here {
+            narrow_user(client, user, here, remarks).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Detaches what only allows, attaches what only denies, and ends memberships. The plan's new policies must exist.
+pub(super) async fn take_rights(client: &Client, plan: &IamPlan) -> Result<(), CliError> {
+    let groups = plan.groups.iter().filter(|one| one.exists).map(|one| (&one.name, &one.attachments));
+    let users = plan.users.iter().filter(|one| one.here.is_some()).map(|one| (&one.name, &one.attachments));
+    for (holder, changes) in groups.chain(users) {
+        for name in &changes.detach_first {
+            client.attach_iam_policy(name, holder, false).await?;
+        }
+        for name in &changes.attach_first {
+            match client.attach_iam_policy(name, holder, true).await {
+                // `attach` makes space for it.
+                Err(error) if error.code != ErrorCode::LimitExceeded => return Err(error.into()),
+                _ => {}
+            }
+        }
+    }
+    for user in &plan.users {
+        for group in &user.leaves {
+            client.set_membership(group, &user.name, false).await?;
+        }
+    }
+    Ok(())
+}
+
 /// The plan's policies must exist. Afterwards the plan has only users and keys that exist.
 pub(super) async fn apply(
     client: &Client,
     plan: &mut IamPlan,
     remarks: &mut Remarks,
 ) -> Result<(), CliError> {
-    for user in &plan.users {
-        if let Some(here) = &user.here {
-            narrow(client, user, here, remarks).await?;
-        }
-    }
     for group in &plan.groups {
         if !group.exists {
             client.create_group(&group.name).await?;
@@ -79,8 +108,7 @@ fn lifetime_ms(key: &KeyPair) -> u64 {
     key.expires_unix_ms.map_or(0, |end| left_ms(end).clamp(1, MAX_CREDENTIAL_LIFETIME_MS))
 }
 
-/// What must hold for an existing user before it gets policies.
-async fn narrow(
+async fn narrow_user(
     client: &Client,
     user: &PlannedUser,
     here: &v1::PrincipalInfo,
@@ -139,9 +167,6 @@ async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks)
         user.groups.iter().filter(|name| user.here.as_ref().is_none_or(|here| !here.groups.contains(name)))
     {
         client.set_membership(group, &user.name, true).await?;
-    }
-    for group in &user.leaves {
-        client.set_membership(group, &user.name, false).await?;
     }
     if user.here.as_ref().is_none_or(|here| !here.managed) {
         match client.set_managed_user(&user.name, true, Some(aws_username(user))).await {

@@ -20,6 +20,8 @@ pub struct Account {
     /// What `${aws:username}` stands for. For a service account it is the parent.
     pub username: String,
     pub disabled: bool,
+    /// It is in a disabled group, so MinIO refuses it everything.
+    pub is_locked_out: bool,
     pub groups: Vec<String>,
     /// Without those of its groups.
     pub policies: Vec<String>,
@@ -111,7 +113,6 @@ impl IamExport {
         let (mut account, mapping) = (Account::named(name), self.user_policies.get(name));
         account.policies = self.attached(mapping, remarks);
         account.changed_unix_ms = time(mapping.and_then(|one| one.updated_at.as_ref()));
-        let mut is_locked_out = false;
         for (group_name, group) in &self.groups {
             if !group.members.iter().flatten().any(|member| member == name) {
                 continue;
@@ -120,14 +121,14 @@ impl IamExport {
             account.groups.push(group_name.clone());
             account.changed_unix_ms = account.changed_unix_ms.max(group.changed_unix_ms);
             if group.disabled {
-                is_locked_out = true;
+                account.is_locked_out = true;
                 let why = format!(
                     "gets no rights: MinIO refuses all to a member of the disabled group {group_name}"
                 );
                 remarks.note(format!("user {name}"), why);
             }
         }
-        if is_locked_out {
+        if account.is_locked_out {
             account.policies.clear();
             account.groups.clear();
         }

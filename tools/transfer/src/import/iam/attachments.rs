@@ -1,8 +1,8 @@
 //! Which policies a run attaches to a user or group, and which it detaches.
 //!
-//! A difference between the two servers can come from either side. The export has the time of each change, so rights are added
-//! only if the source has changed since the user or group came here. Rights that the source lacks end in any case. Policies that
-//! are not from this source are never touched.
+//! A difference between the two servers can come from either side. The export has the time of each change, so an Allow is added,
+//! or a Deny removed, only if the source has changed since the user or group came here. Both sides may have changed, so the plan
+//! names each such step. Policies that are not from this source are never touched.
 
 use dfs_client::v1::PrincipalInfo;
 use dfs_types::limits::MAX_ATTACHED_POLICIES;
@@ -18,12 +18,15 @@ pub struct Attachments {
     /// Those with a Deny come first.
     pub attach: Vec<String>,
     pub detach: Vec<String>,
+    /// The parts of `attach` and `detach` that can only take rights away.
+    pub attach_first: Vec<String>,
+    pub detach_first: Vec<String>,
     /// It does not get all that it has at the source.
     pub is_incomplete: bool,
 }
 
 impl Attachments {
-    /// `holder` is None if it is new. `may_add`: what is missing here was not taken away here.
+    /// `holder` is None if it is new. `may_add`: the source has changed since the holder came here.
     pub(super) fn plan(
         sources: &[String],
         holder: Option<&PrincipalInfo>,
@@ -51,20 +54,29 @@ impl Attachments {
             }
         }
         for name in imported.into_iter().filter(|name| !wanted.contains(name)) {
-            let effects = policies.effects(name);
-            if may_add || effects.allows || !effects.denies {
+            if !policies.stored_effects(name).denies {
                 changes.detach.push(name.clone());
+                changes.detach_first.push(name.clone());
                 remarks.note(what.clone(), format!("loses the policy {name}, which it lacks at the source"));
+            } else if may_add {
+                changes.detach.push(name.clone());
+                let why = format!("loses the policy {name} with its Deny, even if it was attached here");
+                remarks.note(what.clone(), why);
             } else {
                 let why = format!(
-                    "has the policy {name} only here. It only denies, so that is left to `dfsctl policy detach`"
+                    "has the policy {name} only here. It has a Deny, so that is left to `dfsctl policy detach`"
                 );
                 remarks.leave_out(what.clone(), why);
             }
         }
         changes.attach.sort_by_key(|name| !policies.effects(name).denies);
         for name in changes.attach.iter().filter(|_| holder.is_some()) {
-            remarks.note(what.clone(), format!("gets the policy {name}"));
+            if policies.effects(name).allows || policies.stored_effects(name).allows {
+                remarks.note(what.clone(), format!("gets the policy {name}, even if it was taken away here"));
+            } else {
+                changes.attach_first.push(name.clone());
+                remarks.note(what.clone(), format!("gets the policy {name}"));
+            }
         }
         changes
     }

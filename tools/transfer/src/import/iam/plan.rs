@@ -2,17 +2,20 @@
 
 use std::collections::BTreeSet;
 
-use dfs_client::v1::PrincipalInfo;
+use dfs_client::v1::{PrincipalInfo, S3KeyInfo};
 use dfs_types::limits::MAX_GROUPS;
 use s3_protocol::minio_admin::valid_name;
 use s3_protocol::minio_policy::Renames;
 
-use super::accounts::Account;
+use super::accounts::{Account, KeyPair};
 use super::attachments::Attachments;
 use super::directory::{Directory, Names, Origin, is_numbered};
 use super::export::IamExport;
 use super::policies::{PlannedPolicy, Policies};
 use crate::import::remarks::Remarks;
+
+/// A key's expiry is set as a lifetime, so it differs a little from the source's.
+const EXPIRY_SLACK_MS: u64 = 60_000;
 
 #[derive(Default)]
 pub struct IamPlan {
@@ -142,6 +145,18 @@ impl PlannedUser {
     }
 }
 
+/// What a run does to a key that is here. The cluster does not show a secret, so any secret may differ.
+fn replacement(key: &KeyPair, here: &S3KeyInfo) -> String {
+    let is_moved = key.expires_unix_ms.unwrap_or(0).abs_diff(here.expires_unix_ms) > EXPIRY_SLACK_MS;
+    let parts = match (is_moved, key.document != here.document) {
+        (false, false) => "secret",
+        (true, false) => "secret and expiry",
+        (false, true) => "secret and policy",
+        (true, true) => "secret, expiry and policy",
+    };
+    format!("gets its {parts} from the export, which undoes a change that was made here")
+}
+
 impl<'p> Planner<'p> {
     fn has_imported_policy(&self, principal: &PrincipalInfo) -> bool {
         principal.policies.iter().any(|name| self.policies.is_imported(name))
@@ -170,6 +185,7 @@ impl<'p> Planner<'p> {
             key.ended
                 .iter()
                 .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and loses its rights here")));
+            remarks.note(what, replacement(key, info));
             here = directory.principals.iter().find(|user| user.name == info.user);
             true
         });
@@ -181,9 +197,11 @@ impl<'p> Planner<'p> {
                 .leave_out(what, "its name has a star or a control character, so policies cannot use it");
             return None;
         }
+        // It may have rights from elsewhere by now, and it leaves the groups whose Denies limit those.
+        account.disabled |= account.is_locked_out && here.is_some();
         match here {
             Some(user) if account.disabled && !user.disabled => {
-                self.remarks.note(what.clone(), "is disabled at the source, and gets disabled here");
+                self.remarks.note(what.clone(), "has no access at the source, and gets disabled here");
             }
             Some(user) if user.disabled && !account.disabled => {
                 self.remarks.note(
@@ -254,6 +272,11 @@ impl<'p> Planner<'p> {
             {
                 format!("a user has at most {MAX_GROUPS} groups")
             } else {
+                if user.here.is_some() {
+                    let why =
+                        format!("joins a new group for {source}, even if such a group was removed here");
+                    self.remarks.note(what, why);
+                }
                 members.push(user);
                 continue;
             };

@@ -137,6 +137,11 @@ impl<'p> Policies<'p> {
         effects(planned.map(|one| &one.statements).or(earlier).map_or(&[], Vec::as_slice))
     }
 
+    /// The same before this run. A new policy has none.
+    pub fn stored_effects(&self, name: &str) -> Effects {
+        effects(self.earlier.get(name).map(|one| one.statements.as_slice()).unwrap_or_default())
+    }
+
     /// The names here of at most `room` policies that say what all of `sources` say.
     pub fn attach(&mut self, sources: &[String], room: usize, remarks: &mut Remarks) -> Vec<String> {
         let (single, merged) =
@@ -157,9 +162,8 @@ impl<'p> Policies<'p> {
         }
         for one in self.earlier.values().filter(|one| !self.planned.contains_key(&one.source)) {
             let name = &one.info.name;
-            let why = format!(
-                "is gone at the source, and imported users lose it: `dfsctl policy rm {name}` removes it"
-            );
+            let why =
+                format!("is gone at the source: once it is detached, `dfsctl policy rm {name}` removes it");
             remarks.note(format!("policy {name}"), why);
         }
     }
@@ -199,6 +203,9 @@ impl<'p> Policies<'p> {
             } else {
                 remarks.leave_out(what, "was changed here and at the source, and stays as it is here");
             }
+        }
+        if let Some(one) = earlier.filter(|one| !is_edited && one.digest != digest(&statements)) {
+            remarks.note(format!("policy {}", one.info.name), "gets another document from the export");
         }
         let stored = earlier.map(|one| one.info.clone());
         let name = stored.as_ref().map_or_else(|| self.names.take(&wanted), |info| info.name.clone());

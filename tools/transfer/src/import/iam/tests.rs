@@ -206,12 +206,47 @@ fn a_later_run_follows_the_source_and_restores_nothing() {
 }
 
 #[test]
+fn a_later_run_names_what_it_may_undo() {
+    let (mut files, mut here) = (with_team(), imported(&with_team()));
+    here.principals[0].policies = vec!["no".to_owned()];
+    here.keys.get_mut("ann").unwrap().document = ALLOWS_NOTHING.to_owned();
+    files["user_mappings"]["ann"]["updatedAt"] = json!(LATER);
+    let notes = plan(&files, &here).1.notes;
+    for start in
+        ["gets its secret and policy", "gets the policy p, even if", "loses the policy no with its Deny"]
+    {
+        assert!(notes.iter().any(|note| note.why.starts_with(start)), "{start}: {notes:?}");
+    }
+}
+
+#[test]
+fn rights_are_taken_away_first() {
+    let (mut files, here) = (with_team(), imported(&with_team()));
+    files["user_mappings"]["ann"] = json!({"policy": "q,no", "updatedAt": LATER});
+    let attachments = plan(&files, &here).0.users.remove(0).attachments;
+    assert_eq!(attachments.attach_first, ["no"]);
+    assert_eq!(attachments.detach_first, ["p"]);
+}
+
+#[test]
+fn a_deny_that_was_attached_here_stays_with_the_allows_of_its_policy() {
+    let mut files = with_team();
+    files["policies"]["no"] = policy(&["Allow GetObject logs/*", "Deny PutObject photos/a"]);
+    let mut here = imported(&files);
+    here.principals[0].policies.push("no".to_owned());
+    let (plan, remarks) = plan(&files, &here);
+    assert!(plan.users[0].attachments.detach.is_empty());
+    assert_eq!(left_out(&remarks), ["user ann"]);
+}
+
+#[test]
 fn a_member_who_has_left_or_is_locked_out_loses_the_group() {
     let here = imported(&with_team());
     for (field, value, lost) in [("members", json!([]), ""), ("status", json!("disabled"), "-p")] {
         let mut files = with_team();
         files["groups"]["team"][field] = value;
         let user = plan(&files, &here).0.users.remove(0);
+        assert_eq!(user.account.disabled, field == "status");
         assert_eq!((changes(&user.attachments).as_str(), user.leaves), (lost, vec!["team".to_owned()]));
     }
     let mut files = with_team();
