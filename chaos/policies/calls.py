@@ -3,7 +3,7 @@
     user-1 GetObject versioned/a/x version=1 from=127.0.0.2
 
     version=N     the version at this index of the server's own listing, newest first; or `null`
-    trashed=N     the cluster's number of a replaced or deleted version, sent to both servers
+    trashed=N     a cluster's number of a replaced or deleted version. MinIO is sent such a number too
     from=ADDRESS  the source address
     region=NAME   the region of the signature
     body=N        a content of N bytes, or a tag's value. Each write has its own N, so the size identifies a version
@@ -17,11 +17,12 @@ An option that begins with `x-amz-` or `if-` is a header. The target of a listin
 import base64
 import hashlib
 import urllib.parse
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from wire import ADDRESS, REGION, Request, Response
 
+ADMIN = "/minio/admin/v3"
 TAGS = "<Tagging><TagSet><Tag><Key>tag</Key><Value>{tag}</Value></Tag></TagSet></Tagging>"
 HOLD = "<LegalHold><Status>{status}</Status></LegalHold>"
 RETENTION = "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2099-01-01T00:00:00Z</RetainUntilDate></Retention>"
@@ -38,7 +39,7 @@ class Operation:
     action: str
     """What a policy calls it."""
     on: str
-    """object, upload, prefix, bucket or server."""
+    """object, upload, prefix, bucket, server or admin."""
     query: str = ""
     body: str = ""
     result: str = ""
@@ -50,6 +51,7 @@ OPERATIONS = {
     "HeadObject": Operation("HEAD", "GetObject", "object"),
     "GetObjectAttributes": Operation("GET", "GetObjectAttributes", "object", "attributes", result="ObjectSize"),
     "GetObjectAcl": Operation("GET", "GetObjectAcl", "object", "acl"),
+    "PutObjectAcl": Operation("PUT", "PutObjectAcl", "object", "acl"),
     "PutObject": Operation("PUT", "PutObject", "object", body="{content}"),
     "CopyObject": Operation("PUT", "PutObject", "object"),
     "DeleteObject": Operation("DELETE", "DeleteObject", "object"),
@@ -82,6 +84,7 @@ OPERATIONS = {
     "DeleteBucketPolicy": Operation("DELETE", "DeleteBucketPolicy", "bucket", "policy"),
     "ListBuckets": Operation("GET", "ListAllMyBuckets", "server", result="Bucket/Name"),
     "AssumeRole": Operation("POST", "", "server"),
+    "ListCannedPolicies": Operation("GET", "", "admin"),
 }
 
 
@@ -135,6 +138,8 @@ class Call:
             request.service, request.body = "sts", urllib.parse.urlencode(form).encode()
             request.headers = {"content-type": "application/x-www-form-urlencoded"}
             return request
+        if operation.on == "admin":
+            return replace(request, path=f"{ADMIN}/list-canned-policies")
         request.query = dict(urllib.parse.parse_qsl(operation.query, keep_blank_values=True))
         request.headers = {name: value for name, value in options.items() if name.startswith(("x-amz-", "if-"))}
         if operation.on == "prefix":

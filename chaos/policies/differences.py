@@ -1,6 +1,6 @@
 """The only ways in which a cluster may differ from MinIO. DIFFERENCES at the bottom is the whole table.
 
-No row evaluates the policy of a user or key. A row that needs to know a caller's rights asks MinIO.
+cases.py has a fixed case of each. No row decides what a user's policies allow: it asks MinIO.
 """
 
 from collections.abc import Callable
@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
 from calls import Call
-from documents import ARN, Statement, statements_of
-from names import KEYS
-from objects import bucket_policy
-from servers import Server
-from wire import Response
+from documents import Statement, applies
+from names import BUCKETS, KEYS, LATER_BUCKETS, SCRIPTED
+from objects import MARKER
+from wire import ADDRESS, Response
+from witness import Witness
 
 ANONYMOUS_UPLOAD_BYTES = 16 * 1024
 REFUSED_GRAMMAR = ("ObjectTag", '"Date', "?", '"NotResource"', "jwt:")
@@ -23,82 +23,141 @@ GOES_WITH = {
     "GetObjectAttributes": "GetObject",
     "GetObjectRetention": "GetObject",
     "GetObjectLegalHold": "GetObject",
-    "GetBucketLocation": "ListObjectsV2",
-    "GetBucketVersioning": "ListObjectsV2",
+}
+# These are allowed by their own names, and also to a caller who may list.
+WITH_LISTING = ("GetBucketLocation", "GetBucketVersioning")
+VERSION_FORMS = {
+    "GetObject": "GetObjectVersion",
+    "DeleteObject": "DeleteObjectVersion",
+    "GetObjectTagging": "GetObjectVersionTagging",
 }
 
 
-@dataclass
-class Disagreement:
+@dataclass(frozen=True)
+class Case:
+    """One call, with the responses of MinIO and of one cluster."""
+
     call: Call
     old: Response
     new: Response
-    minio: Server
-    edited: bool
-    """The bucket's policy was changed after the move."""
+    witness: Witness
+    cluster: str
+    unedited: frozenset[str]
+    """The buckets whose policy is as an import has left it."""
+    hidden: frozenset[str]
+    """Keys that have diverged, and so are left out of a listing."""
+
+    def result(self, response: Response) -> list[str]:
+        return [item for item in self.call.result(response) if item not in self.hidden]
+
+    @property
+    def agrees(self) -> bool:
+        old, new = self.old, self.new
+        if new.status in (500, 503):
+            return False
+        if old.code in ("NoSuchTagSet", "NoSuchBucketPolicy") and new.code == "NoSuchBucket":
+            # MinIO also says so of a bucket that it does not have.
+            return not self.witness.ask("root", "HeadBucket", self.call.bucket).allowed
+        if old.allowed and new.allowed:
+            return self.result(old) == self.result(new)
+        return not (old.allowed or new.allowed or old.denied and new.missing or old.missing and new.denied)
+
+    @property
+    def is_more(self) -> bool:
+        return self.old.denied and not self.new.denied
+
+    @property
+    def is_less(self) -> bool:
+        return self.new.denied and not self.old.denied
 
     def minio_allows(self, name: str, bucket: str, key: str = "") -> bool:
-        """Asks for the same caller and address, with an operation that changes no object."""
-        options = {name: value for name, value in self.call.options.items() if name == "from"}
-        response = self.minio.send(replace(self.call, name=name, bucket=bucket, key=key, options=options))
+        response = self.witness.ask(self.call.caller, name, bucket, key)
         return response.allowed or response.missing
 
+    def is_settled_by(self, caller: str) -> bool:
+        """Whether the cluster's response is right beside the one that MinIO now gives to this caller."""
+        case = replace(self, old=self.witness.again(caller), call=replace(self.call, caller=caller))
+        return case.agrees or bool(excuse(case))
 
-def grammar(case: Disagreement) -> bool:
+    def effects(self, statements: list[Statement], action: str, resource: str) -> set[str]:
+        call = self.call
+        facts = {"aws:username": self.witness.accounts.user(call.caller)}
+        facts |= {"aws:SourceIp": call.options.get("from", ADDRESS)}
+        facts |= {"s3:prefix": call.key} if call.operation.on == "prefix" else {}
+        return {one["Effect"] for one in statements if applies(one, action, resource, facts)}
+
+    @property
+    def needs(self) -> list[tuple[str, str]]:
+        """The actions and resources that the call needs, by the names of AWS."""
+        call = self.call
+        action = replace(call, name=GOES_WITH.get(call.name, call.name)).operation.action
+        resource = f"{call.bucket}/{call.key}" if call.operation.on in ("object", "upload") else call.bucket
+        source = [("GetObject", "/".join(call.source))] if call.name == "CopyObject" else []
+        return [(action, resource), *source]
+
+
+def grammar(case: Case) -> bool:
     is_refused = case.new.code in ("MalformedPolicy", "MalformedPolicyDocument")
     return is_refused and any(word in case.call.document for word in REFUSED_GRAMMAR)
 
 
-def parts(case: Disagreement) -> bool:
+def parts(case: Case) -> bool:
     call = case.call
-    if call.name not in GOES_WITH or case.old.denied == case.new.denied:
+    if call.name in WITH_LISTING:
+        return case.is_more and case.minio_allows("ListObjectsV2", call.bucket)
+    if call.name not in GOES_WITH or not (case.is_more or case.is_less):
         return False
-    return case.minio_allows(GOES_WITH[call.name], call.bucket, call.key) != case.new.denied
+    return case.minio_allows(GOES_WITH[call.name], call.bucket, call.key) == case.is_more
 
 
-def binding_bucket_policy(case: Disagreement) -> bool:
-    call = case.call
-    if call.caller == "anonymous" or not call.bucket or case.old.denied == case.new.denied:
+def binding_bucket_policy(case: Case) -> bool:
+    """A Deny must name the call. For an Allow, MinIO must agree once the user has the statement too."""
+    call, witness = case.call, case.witness
+    if call.caller == "anonymous" or witness.is_lending:
         return False
-    # The Denies of an imported policy bind only anonymous callers.
-    if case.new.denied and not (case.edited or call.name == "CopyObject"):
+    if case.is_less and call.bucket:
+        # The Denies of an imported policy bind only anonymous callers.
+        return any(
+            case.effects(witness.bucket_statements(bucket, "Deny"), action, resource)
+            for action, resource in case.needs
+            if (bucket := resource.partition("/")[0]) not in case.unedited
+        )
+    buckets = {call.bucket, call.source[0]} - {""} or {*BUCKETS, *LATER_BUCKETS}
+    allows = [one for bucket in buckets for one in witness.bucket_statements(bucket, "Allow")]
+    if not allows or witness.accounts.user(call.caller) == "root" or call.writes and case.old.allowed:
         return False
-    stand_in = replace(call, name=GOES_WITH.get(call.name, call.name))
-    reads = [Call(call.caller, "GetObject", *call.source)] if call.name == "CopyObject" else []
-    return any(
-        statement["Effect"] == ("Deny" if case.new.denied else "Allow") and covers(statement, part)
-        for part in (call, stand_in, *reads)
-        for statement in statements_of(bucket_policy(case.minio, part.bucket))
-    )
+    with witness.lending(allows):
+        return case.is_settled_by(call.caller)
 
 
-def covers(statement: Statement, call: Call) -> bool:
-    """For MinIO's form of a drawn bucket policy, whose only condition is the prefix of `mc anonymous set`."""
-    resource = f"{call.bucket}/{call.key}" if call.operation.on in ("object", "upload") else call.bucket
-    prefixes = statement.get("Condition", {}).get("StringEquals", {}).get("s3:prefix", [call.key])
-    return (
-        any(fnmatchcase(f"s3:{call.operation.action}", pattern) for pattern in statement["Action"])
-        and any(fnmatchcase(ARN + resource, pattern) for pattern in statement["Resource"])
-        and call.key in prefixes
-    )
-
-
-def bucket_list(case: Disagreement) -> bool:
-    if case.call.name != "ListBuckets" or not (case.old.allowed and case.new.allowed):
+def bucket_list(case: Case) -> bool:
+    if case.call.name != "ListBuckets" or not case.new.allowed:
         return False
-    old, new = set(case.call.result(case.old)), set(case.call.result(case.new))
+    old, new = set(case.result(case.old)), set(case.result(case.new))
     # Without s3:ListAllMyBuckets, MinIO lists the buckets that allow one of these.
     listing = ("ListObjectsV2", "GetBucketLocation")
     return new < old and not any(case.minio_allows(name, bucket) for bucket in old - new for name in listing)
 
 
-def existing_bucket(case: Disagreement) -> bool:
+def empty_bucket_list(case: Case) -> bool:
+    return case.call.name == "ListBuckets" and case.old.denied and case.new.allowed and not case.result(case.new)
+
+
+def existing_bucket(case: Case) -> bool:
     if case.call.name != "CreateBucket" or not case.old.denied or case.new.code != "BucketAlreadyOwnedByYou":
+        return False
+    # A right that everybody has does not count.
+    if case.call.caller == "anonymous" or case.witness.is_lending:
         return False
     return any(case.minio_allows("CreateMultipartUpload", case.call.bucket, key) for key in KEYS)
 
 
-def missing_key(case: Disagreement) -> bool:
+def public_bucket(case: Case) -> bool:
+    is_refused = (case.old.code, case.new.code) == ("BucketAlreadyOwnedByYou", "BucketAlreadyExists")
+    return is_refused and bool(case.witness.bucket_statements(case.call.bucket, "Allow"))
+
+
+def missing_key(case: Case) -> bool:
     call = case.call
     bucket, key = call.source if call.name == "CopyObject" else (call.bucket, call.key)
     if case.old.denied and case.new.missing:
@@ -108,23 +167,127 @@ def missing_key(case: Disagreement) -> bool:
     return tells_all and case.new.denied and not case.minio_allows("ListObjectsV2", bucket, key)
 
 
-def anonymous_upload(case: Disagreement) -> bool:
+def anonymous_upload(case: Case) -> bool:
     call = case.call
-    is_large = call.size > ANONYMOUS_UPLOAD_BYTES or call.name == "CreateMultipartUpload"
+    is_large = call.size > ANONYMOUS_UPLOAD_BYTES or call.name in ("CreateMultipartUpload", "ListMultipartUploads")
     return call.caller == "anonymous" and is_large and case.old.allowed
 
 
-# `admin:` actions give nothing either. That needs no row, because only the root key sends `mc admin` lines.
-DIFFERENCES: list[tuple[str, str, Callable[[Disagreement], bool]]] = [
-    ("grammar", "tags, dates, ?, NotResource and claims are refused", grammar),
-    ("parts", "some operations go with the right to put, get or list", parts),
-    ("bucket policy", "it binds signed callers too", binding_bucket_policy),
-    ("bucket list", "ListAllMyBuckets adds no bucket", bucket_list),
-    ("existing bucket", "who may write there needs no s3:CreateBucket", existing_bucket),
-    ("missing key", "who may list can tell it from a forbidden key", missing_key),
-    ("anonymous upload", "it has at most 16 KiB, and so no parts", anonymous_upload),
-]
+def anonymous_copy(case: Case) -> bool:
+    return case.call.caller == "anonymous" and case.call.name == "CopyObject" and case.is_less
 
 
-def excuse(case: Disagreement) -> str | None:
-    return next((name for name, _, applies in DIFFERENCES if applies(case)), None)
+def owners_trash(case: Case) -> bool:
+    call, accounts = case.call, case.witness.accounts
+    is_owner = accounts.user(call.caller) == "root" and not accounts.statements(call.caller)
+    return case.cluster == SCRIPTED and "trashed" in call.options and is_owner and case.new.allowed
+
+
+def administration(case: Case) -> bool:
+    return case.call.operation.on == "admin" and case.call.caller != "root" and case.is_less
+
+
+def anonymous_versions(case: Case) -> bool:
+    call = case.call
+    is_of_versions = "version" in call.options or call.name == "ListObjectVersions"
+    return call.caller == "anonymous" and is_of_versions and case.is_less
+
+
+def version_list(case: Case) -> bool:
+    call = case.call
+    if call.name != "ListObjectVersions" or not case.is_less:
+        return False
+    statements = case.witness.accounts.statements(call.caller)
+    return any(
+        "Deny" in case.effects(statements, action, resource)
+        for action in ("ListBucket", "ListBucketVersions")
+        for resource in (call.bucket, f"{call.bucket}/")
+    )
+
+
+def session_policy(case: Case) -> bool:
+    """The cluster must answer as the session's user is answered, unless the document refuses the call at AWS."""
+    call, accounts = case.call, case.witness.accounts
+    statements = accounts.narrowing.get(call.caller) if call.caller.startswith("session") else None
+    if not statements:
+        return False
+    if not session_allows(case, statements):
+        return case.is_less
+    return not (call.writes and case.old.allowed) and case.is_settled_by(accounts.parents[call.caller])
+
+
+def session_allows(case: Case, statements: list[Statement]) -> bool:
+    """As at AWS, but a Deny also denies the action's version form."""
+    call, (_, resource), *sources = case.call, *case.needs
+    action = call.operation.action
+    has_version = bool({"version", "trashed"} & call.options.keys()) or call.name == "ListObjectVersions"
+    plain = "ListBucket" if call.name == "ListObjectVersions" else action
+    needed = [VERSION_FORMS.get(action, action) if has_version else action]
+    needed += ["GetObject"] if call.name == "GetObjectAttributes" else []
+    needed += ["PutObjectTagging"] if "x-amz-tagging" in call.options else []
+    needed += ["PutObjectAcl"] if call.options.get("x-amz-acl") == "public-read" else []
+    needs = [*((name, resource) for name in needed), *sources]
+    is_denied = "Deny" in case.effects(statements, plain, resource)
+    return not is_denied and all(case.effects(statements, *need) == {"Allow"} for need in needs)
+
+
+def second_marker(call: Call, old: list[str], new: list[str]) -> bool:
+    """Whether a delete explains these versions of a key. MinIO adds a delete marker only on top of content."""
+    is_plain = call.name in ("DeleteObject", "DeleteObjects") and not {"version", "trashed"} & call.options.keys()
+    return is_plain and new == [MARKER, *old] and old[:1] in ([], [MARKER])
+
+
+def public_acl(witness: Witness) -> bool:
+    """In a bucket that root has made, a writer publishes by an ACL if at MinIO it could by a bucket policy."""
+    call, accounts = witness.call, witness.accounts
+    caller = accounts.user(call.caller) if call.caller.startswith("session") else call.caller
+    # `s3:*` is not enough.
+    patterns = {name for one in accounts.statements(caller) for name in one.get("Action", ["*"])} - {"s3:*"}
+    if accounts.user(caller) != "root" and not any(fnmatchcase("s3:PutBucketPolicy", name) for name in patterns):
+        return False
+    # MinIO refuses the empty document only after it has authorized the call.
+    return not witness.ask(caller, "PutBucketPolicy", call.bucket).denied
+
+
+# These two show in what a write leaves, and the judge undoes that.
+SECOND_MARKER, PUBLIC_ACL = "second marker", "public ACL"
+# Only the scripted cluster has it.
+OWNERS_TRASH = "owner's trash"
+DIFFERENCES: dict[str, Callable[[Case], bool]] = {
+    # Tags, dates, ?, NotResource and claims are refused.
+    "grammar": grammar,
+    # Some operations go with the right to put, get or list.
+    "parts": parts,
+    # ListAllMyBuckets adds no bucket.
+    "bucket list": bucket_list,
+    # ListBuckets is never refused.
+    "empty bucket list": empty_bucket_list,
+    # Who may write there needs no s3:CreateBucket.
+    "existing bucket": existing_bucket,
+    # Its owner cannot create it again as a private one.
+    "public bucket": public_bucket,
+    # Who may list can tell it from a forbidden key.
+    "missing key": missing_key,
+    # It has at most 16 KiB, and so no parts.
+    "anonymous upload": anonymous_upload,
+    # A copy must be signed.
+    "anonymous copy": anonymous_copy,
+    # They need their own actions in the bucket policy.
+    "anonymous versions": anonymous_versions,
+    # A service account that `mc admin` has made for root, without a policy, is a key of the buckets' owner.
+    OWNERS_TRASH: owners_trash,
+    # admin: actions give nothing.
+    "administration": administration,
+    # A Deny of either ListBucket or ListBucketVersions stops it.
+    "version list": version_list,
+    # It is not translated.
+    "session policy": session_policy,
+    # It binds signed callers too.
+    "bucket policy": binding_bucket_policy,
+}
+
+
+def excuse(case: Case) -> str | None:
+    if case.new.status in (500, 503):
+        return None
+    return next((name for name, explains in DIFFERENCES.items() if explains(case)), None)

@@ -1,8 +1,9 @@
-"""Draws what happens after the move: calls, and between them sessions, new buckets and edits of bucket policies."""
+"""Draws what happens after the move: calls, and between them sessions, new buckets and edits of policies."""
 
 from dataclasses import replace
 
 import draw_policies
+from accounts import CANNED
 from calls import OPERATIONS, Call
 from draw_move import Move
 from names import BUCKETS, FOLDERS, KEYS, LATER_BUCKETS
@@ -41,10 +42,12 @@ class Traffic:
         self.last = Call("anonymous", "GetObject", BUCKETS[0], KEYS[0])
 
     def steps(self, count: int) -> list[str]:
-        """Edits come late, so that most calls meet the bucket policies that the import has left."""
+        """Edits come late, so that most calls meet the policies that the import has left."""
         events = [(self.draw.randrange(count // 4 + 1), self.session) for _ in range(3)]
         events += [(self.draw.randrange(count // 3, count), self.later_bucket)]
         events += [(self.draw.randrange(count // 2, count), self.policy_edit) for _ in range(3)]
+        if self.move.attached:
+            events += [(self.draw.randrange(count // 3, count), self.account_edit) for _ in range(2)]
         steps: list[str] = []
         for index in range(count):
             for event in [event for at, event in events if at == index]:
@@ -76,6 +79,23 @@ class Traffic:
         level, path = draw.choice(["none", "none", "download", "upload"]), draw.choice([*self.move.public * 3, bucket])
         by_mc = [f"mc anonymous set {level} ALIAS/{path}"]
         return draw.choice([put, put, by_mc, by_mc, by_mc, [f"{caller} DeleteBucketPolicy {bucket}/"]])
+
+    def account_edit(self) -> list[str]:
+        """It attaches only new policies, because an imported one does not reach a bucket that was made in between."""
+        draw, move = self.draw, self.move
+        policy, holder = draw.choice(move.attached)
+        edit = draw.choice(["attach", "attach", "replace", "detach", "leave"])
+        if edit == "leave" and move.members:
+            group, user = move.members.pop(draw.randrange(len(move.members)))
+            return [f"mc admin group remove ALIAS {group} {user}"]
+        if edit == "detach":
+            move.attached.remove((policy, holder))
+            return [f"mc admin policy detach ALIAS {policy} {holder}"]
+        name = move.new_name("policy")
+        steps = draw_policies.later_policy(draw, name)
+        if edit == "replace" and policy not in CANNED:
+            return [*steps, f"mc admin policy create ALIAS {policy} {name}.json"]
+        return [*steps, f"mc admin policy create ALIAS {name} {name}.json", move.attach([name], holder)]
 
     def calls(self) -> list[Call]:
         """One call, or those of a multipart upload. Many go to the last object, and some vary the last call on it."""

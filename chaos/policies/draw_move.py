@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 from random import Random
 
 import draw_policies
+from accounts import CANNED
 from names import BUCKETS, GROUPS, KEYS, USERS
 from servers import secret
 
-CANNED = ["readwrite", "readonly", "writeonly", "consoleAdmin"]
 SOURCE = "--s3-credentials minio.env --with-access"
 EXPORT = "mc admin cluster iam export ALIAS"
 ALL = f"--all --iam ALIAS-iam-info.zip {SOURCE}"
@@ -25,12 +25,20 @@ class Move:
     """The buckets and folders with anonymous access."""
     home: dict[str, str] = field(default_factory=dict)
     """The bucket of each user, if buckets move one by one."""
+    attached: list[tuple[str, str]] = field(default_factory=list)
+    """Each policy with its holder, such as `--user user-1`."""
+    members: list[tuple[str, str]] = field(default_factory=list)
+    """Each group with one of its users."""
 
     def __post_init__(self) -> None:
         self.numbers = itertools.count(1)
 
     def new_name(self, kind: str) -> str:
         return f"{kind}-{next(self.numbers)}"
+
+    def attach(self, policies: list[str], holder: str) -> str:
+        self.attached += [(policy, holder) for policy in policies]
+        return f"mc admin policy attach ALIAS {' '.join(policies)} {holder}"
 
 
 def whole_server(draw: Random) -> Move:
@@ -43,6 +51,10 @@ def whole_server(draw: Random) -> Move:
     change_objects(move)
     if draw.random() < 0.3:
         change_key(move, may_disable=True)
+    if draw.random() < 0.2:
+        policy, bucket = move.new_name("policy"), draw.choice(BUCKETS)
+        move.steps += draw_policies.bucket_policy(draw, policy, bucket)
+        move.steps.append(f"root PutBucketPolicy {bucket}/ policy={policy}")
     move.steps += [EXPORT, FINISH_ALL]
     if draw.random() < 0.3:
         change_key(move, may_disable=False)
@@ -93,16 +105,18 @@ def fill_buckets(move: Move) -> None:
 def add_users(move: Move) -> None:
     draw = move.draw
     policies = [move.new_name("policy") for _ in range(4)]
-    for name in policies:
+    own = {user: draw.sample(policies, draw.randint(1, 2)) for user in USERS}
+    of_groups = {group: [draw.choice(policies)] for group in GROUPS[: draw.randint(0, 2)]}
+    for name in sorted(set().union(*own.values(), *of_groups.values())):
         move.steps += [*draw_policies.identity_policy(draw, name), f"mc admin policy create ALIAS {name} {name}.json"]
-    for user in USERS:
+    for user, attached in own.items():
         move.callers.append(user)
         move.steps.append(f"mc admin user add ALIAS {user} {secret(user)}")
-        attached = draw.sample(policies, draw.randint(1, 2)) + draw.sample(CANNED, draw.random() < 0.25)
-        move.steps += [f"mc admin policy attach ALIAS {name} --user {user}" for name in attached]
-    for group in GROUPS[: draw.randint(0, 2)]:
-        move.steps += [f"mc admin group add ALIAS {group} {user}" for user in draw.sample(USERS, draw.randint(1, 2))]
-        move.steps.append(f"mc admin policy attach ALIAS {draw.choice(policies)} --group {group}")
+        move.steps.append(move.attach(attached + draw.sample(list(CANNED), draw.random() < 0.25), f"--user {user}"))
+    for group, attached in of_groups.items():
+        users = draw.sample(USERS, draw.randint(1, 2))
+        move.members += [(group, user) for user in users]
+        move.steps += [f"mc admin group add ALIAS {group} {' '.join(users)}", move.attach(attached, f"--group {group}")]
 
 
 def add_keys(move: Move) -> None:

@@ -27,6 +27,15 @@ def identity_policy(draw: Random, name: str) -> list[str]:
     return [f"statement {name} {statement}" for statement in statements]
 
 
+def later_policy(draw: Random, name: str) -> list[str]:
+    """For a user or group after the last export, so it can have NotAction."""
+    effect, names = draw.choice(["Allow", "Allow", "Deny"]), draw.sample([*USUAL, "Get*", "List*"], draw.randint(1, 3))
+    bucket = buckets(draw)
+    resources = draw.choice([f"{bucket},{bucket}/*", objects(draw, bucket)])
+    negated = f"statement {name} {effect} NotAction={actions(names)} Resource={resources}"
+    return identity_policy(draw, name) + ([negated] if draw.random() < 0.5 else [])
+
+
 def narrowing_policy(draw: Random, name: str) -> list[str]:
     """For a key or a session."""
     if draw.random() < 0.5:

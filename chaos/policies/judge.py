@@ -1,7 +1,7 @@
-"""Sends a call to both servers and compares the responses and the objects.
+"""Sends a call to all servers, and compares each cluster's response and objects with MinIO's.
 
-A write that only one server takes would spoil all later comparisons. So the root key repeats it at the other server.
-An object that still differs is reported once, and is left alone from then on.
+A write that only some servers take would spoil all later comparisons. So the root key repeats it at the others. An
+object that still differs is reported once, and is left alone from then on.
 """
 
 from collections import Counter
@@ -9,25 +9,31 @@ from collections.abc import Callable
 from dataclasses import replace
 
 import objects
+from accounts import Accounts, name_of
 from calls import Call
-from differences import Disagreement, excuse
+from differences import PUBLIC_ACL, SECOND_MARKER, Case, excuse, public_acl, second_marker
+from documents import names_bucket
 from kinds import kind_of
-from rest import Rest
-from servers import Server
+from leg import Leg
+from names import BUCKETS
+from servers import Cluster, Server
 from wire import Response
+from witness import Witness
 
 # What a repeated write keeps of its options.
 ESSENTIAL = ("body", "status", "policy", "x-amz-copy-source", "x-amz-tagging", "x-amz-object-lock-legal-hold")
+ESSENTIAL += ("x-amz-tagging-directive",)
 POLICY_EDITS = ("PutBucketPolicy", "DeleteBucketPolicy")
+# Takes the cluster's name, the kind of a fault, its detail, and a call that shows it.
+Report = Callable[[str, str, str, Call | None], None]
 
 
 class Judge:
-    def __init__(self, minio: Server, cluster: Server, report: Callable[[str, str, Call | None], None]) -> None:
-        """`report` takes the kind of a fault, its detail, and a call that shows it."""
-        self.minio, self.cluster, self.servers, self.report = minio, cluster, (minio, cluster), report
-        self.rest = Rest()
+    def __init__(self, minio: Server, clusters: list[Cluster], report: Report) -> None:
+        self.minio, self.servers, self.report = minio, [minio, *clusters], report
+        self.legs = [Leg(cluster) for cluster in clusters]
+        self.accounts = Accounts()
         self.diverged: set[tuple[str, str]] = set()
-        self.edited: set[str] = set()
         self.counts: Counter[str] = Counter()
 
     def call(self, call: Call) -> None:
@@ -35,28 +41,48 @@ class Judge:
         if versions is None:
             self.counts["skipped"] += 1
             return
-        old, new = (server.send(call, version) for server, version in zip(self.servers, versions, strict=True))
-        self.compare(call, old, new)
-        self.compare_rest(call, new, versions[1])
-        for server, response, version in zip(self.servers, (old, new), versions, strict=True):
+        responses = [server.send(call, version) for server, version in zip(self.servers, versions, strict=True)]
+        witness = Witness(self.minio, self.accounts, call, versions[0])
+        hidden = frozenset(key for bucket, key in self.diverged if bucket == call.bucket)
+        for leg, new, version in zip(self.legs, responses[1:], versions[1:], strict=True):
+            self.compare(leg, Case(call, responses[0], new, witness, leg.name, frozenset(leg.unedited), hidden))
+            self.compare_interfaces(leg, call, new, version)
+            if call.name == "CreateBucket" and new.code == "OK" and self.accounts.user(call.caller) != "root":
+                leg.ignoring_acls.add(call.bucket)
+            if call.options.get("x-amz-acl") == "public-read" and new.allowed:
+                self.unpublish(leg, witness)
+        responses[0] = next((one for one in witness.responses.values() if one.allowed), responses[0])
+        is_taken = any(response.allowed for response in responses)
+        for server, response, version in zip(self.servers, responses, versions, strict=True):
             if response.allowed:
                 server.remember(call, response)
-            elif call.writes and (old.allowed or new.allowed):
+            elif call.writes and is_taken:
                 self.repeat(server, call, version)
-        if call.name in POLICY_EDITS and (old.allowed or new.allowed):
-            self.edited.add(call.bucket)
-        if call.writes and call.key:
-            self.compare_object(call.bucket, call.key, f"after {call.name}")
+        if call.name == "AssumeRole":
+            self.accounts.derive(call.options["session"], call.caller, call.document)
+        if call.name in POLICY_EDITS and is_taken:
+            self.note_edit(call.bucket)
+        # If a refused write has left something, the end shows that.
+        if call.writes and call.key and is_taken:
+            self.compare_object(call.bucket, call.key, f"after {call.name}", call)
 
     def mc(self, line: str) -> None:
-        """A line that edits the policy of the bucket in its last word."""
-        bucket = line.split()[-1].split("/")[1]
-        old, new = (server.mc(line) for server in self.servers)
-        self.edited.add(bucket)
-        if bool(old.returncode) != bool(new.returncode):
-            kind = f"another exit code: {' '.join(line.split()[:-1])}"
-            self.report(kind, (old.stderr + new.stderr).strip(), Call("root", "GetBucketPolicy", bucket))
-            self.drop_policy(bucket)
+        """A line of `mc admin`, or one that edits the policy of the bucket in its last word."""
+        old, *others = (server.mc(line) for server in self.servers)
+        bucket = line.split()[-1].split("/")[1] if line.startswith("mc anonymous") else ""
+        self.note_edit(bucket)
+        if not old.returncode:
+            self.accounts.note(line)
+        for leg, new in zip(self.legs, others, strict=True):
+            if bool(old.returncode) != bool(new.returncode):
+                kind, said = f"another exit code: {line.partition(' ALIAS')[0]}", (old.stderr + new.stderr).strip()
+                assert bucket, f"{leg.name}: {kind}: {said}"
+                self.report(leg.name, kind, said, Call("root", "GetBucketPolicy", bucket))
+                self.drop_policy(bucket)
+
+    def note_edit(self, bucket: str) -> None:
+        for leg in self.legs:
+            leg.unedited.discard(bucket)
 
     def is_comparable(self, call: Call) -> bool:
         target = (call.bucket, call.key)
@@ -70,56 +96,55 @@ class Judge:
         """One for each server, or None if there is no such version."""
         try:
             if "trashed" in call.options:
-                return [self.rest.trashed(call.bucket, call.key)[int(call.options["trashed"])]] * 2
+                numbers = [leg.rest.trashed(call.bucket, call.key)[int(call.options["trashed"])] for leg in self.legs]
+                return [numbers[0], *numbers]
             version = call.options.get("version")
             if version in (None, "null"):
-                return [version] * 2
+                return [version] * len(self.servers)
             index = int(call.options["version"])
             return [objects.history(server, call.bucket, call.key)[index].id for server in self.servers]
         except IndexError:
             return None
 
-    def compare(self, call: Call, old: Response, new: Response) -> None:
-        results = [self.result(call, response) for response in (old, new)]
-        if new.status in (500, 503):
-            agree = False
-        elif old.allowed and new.allowed:
-            agree = results[0] == results[1]
-        else:
-            agree = not (old.allowed or new.allowed or old.denied and new.missing or old.missing and new.denied)
-        if agree:
-            self.counts["both allow" if old.allowed else "both refuse"] += 1
-            return
-        case = Disagreement(call, old, new, self.minio, call.bucket in self.edited)
-        if name := excuse(case):
+    def compare(self, leg: Leg, case: Case) -> None:
+        if case.agrees:
+            self.counts["both allow" if case.old.allowed else "both refuse"] += 1
+        elif name := excuse(case):
             self.counts[f"excused as {name}"] += 1
-            return
-        self.counts["disagree"] += 1
-        said = [
-            f"{server.name} {response.code} {result if response.allowed else response.texts('Message')}"
-            for server, response, result in zip(self.servers, (old, new), results, strict=True)
-        ]
-        self.report(kind_of(case, self.cluster), f"{call}: {', '.join(said)}", call)
+        else:
+            self.counts["disagree"] += 1
+            said = [
+                f"{name} {response.code} {case.result(response) if response.allowed else response.texts('Message')}"
+                for name, response in (("MinIO", case.old), ("cluster", case.new))
+            ]
+            self.report(leg.name, kind_of(case, leg.cluster), f"{case.call}: {', '.join(said)}", case.call)
 
-    def result(self, call: Call, response: Response) -> list[str]:
-        """A listing leaves out what has diverged."""
-        hidden = {key for bucket, key in self.diverged if bucket == call.bucket}
-        return [item for item in call.result(response) if item not in hidden]
-
-    def compare_rest(self, call: Call, s3: Response, version: str | None) -> None:
-        if call.caller == "root" or call.caller not in self.rest.keys:
+    def compare_interfaces(self, leg: Leg, call: Call, s3: Response, version: str | None) -> None:
+        user = name_of(call.caller)
+        # Tags, ACLs and locks in headers need rights that the other requests do not need.
+        has_more = any(name.startswith("x-amz-") and name != "x-amz-copy-source" for name in call.options)
+        if user not in leg.users or has_more or version == "null":
             return
-        if call.name == "ListBuckets" and s3.allowed:
-            if more := set(self.rest.buckets(call.caller)) - set(call.result(s3)):
-                self.report("REST allows more: ListBuckets", f"{call}: {sorted(more)}", call)
-        elif s3.denied and (allows := self.rest.allows(call, version)) is not None:
-            self.counts["denied and sent to REST"] += 1
-            if allows:
-                self.report(f"REST allows more: {call.name}{' of a version' if version else ''}", str(call), call)
-                if call.name == "CreateBucket":
-                    self.repeat(self.minio, call, None)
-                elif call.writes:
-                    self.diverged.add((call.bucket, call.key))
+        for interface in (leg.rest, leg.grpc):
+            if call.name == "ListBuckets" and s3.allowed and "from" not in call.options:
+                # These interfaces show each bucket that an Allow names.
+                allows = [one for one in self.accounts.statements(user) if one["Effect"] == "Allow"]
+                unlisted = set(interface.buckets(user)) - set(call.result(s3))
+                if more := [bucket for bucket in unlisted if not any(names_bucket(one, bucket) for one in allows)]:
+                    self.report(leg.name, f"{interface.name} allows more: ListBuckets", f"{call}: {more}", call)
+            elif s3.denied and (is_allowed := interface.allows(call, version)) is not None:
+                self.counts[f"denied and sent to {interface.name}"] += 1
+                if is_allowed:
+                    kind = f"{interface.name} allows more: {call.name}{' of a version' if version else ''}"
+                    self.report(leg.name, kind, str(call), call)
+                    self.diverged |= {(call.bucket, call.key)} if call.writes else set()
+
+    def unpublish(self, leg: Leg, witness: Witness) -> None:
+        """Removes a public ACL if the named difference explains it. Another one stays, and later reads show it."""
+        call = replace(witness.call, caller="root", name="GetObjectAcl", options={})
+        if call.bucket not in leg.ignoring_acls and b"AllUsers" in leg.cluster.send(call).body and public_acl(witness):
+            self.counts[f"excused as {PUBLIC_ACL}"] += 1
+            leg.cluster.send(replace(call, name="PutObjectAcl", options={"x-amz-acl": "private"}))
 
     def repeat(self, server: Server, call: Call, version: str | None) -> None:
         if call.name == "CreateMultipartUpload" or call.operation.on == "upload":
@@ -140,27 +165,36 @@ class Judge:
         for server in self.servers:
             server.send(Call("root", "DeleteBucketPolicy", bucket))
 
-    def compare_object(self, bucket: str, key: str, when: str) -> None:
+    def compare_object(self, bucket: str, key: str, when: str, call: Call | None = None) -> None:
         if (bucket, key) in self.diverged:
             return
-        old, new = (objects.contents(objects.history(server, bucket, key)) for server in self.servers)
-        if old != new:
-            self.diverged.add((bucket, key))
-            detail = f"{bucket}/{key}: MinIO {old}, cluster {new}"
-            same_data = [one for one in old if one != objects.MARKER] == [one for one in new if one != objects.MARKER]
-            kind = f"other {'delete markers' if same_data else 'objects'} {when}"
-            self.report(kind, detail, Call("root", "GetObject", bucket, key))
+        old = objects.contents(objects.history(self.minio, bucket, key))
+        for leg in self.legs:
+            history = objects.history(leg.cluster, bucket, key)
+            new = objects.contents(history)
+            if call and second_marker(call, old, new):
+                self.counts[f"excused as {SECOND_MARKER}"] += 1
+                self.repeat(leg.cluster, Call("root", "DeleteObject", bucket, key), history[0].id)
+            elif old != new:
+                self.diverged.add((bucket, key))
+                same_data = objects.without_markers(old) == objects.without_markers(new)
+                kind = f"other {'delete markers' if same_data else 'objects'} {when}"
+                detail = f"{bucket}/{key}: MinIO {old}, cluster {new}"
+                self.report(leg.name, kind, detail, Call("root", "GetObject", bucket, key))
 
     def compare_all_objects(self, when: str) -> list[tuple[str, str]]:
         """Returns the buckets and keys."""
-        old, new = (objects.buckets(server) for server in self.servers)
-        if old != new:
-            self.report(f"other buckets {when}", f"MinIO {sorted(old)}, cluster {sorted(new)}", None)
-        found = sorted(
-            {(bucket, key) for bucket in old & new for one in self.servers for key in objects.versions(one, bucket)}
-        )
-        for bucket, key in found:
-            self.compare_object(bucket, key, when)
+        old, *others = (objects.buckets(server) for server in self.servers)
+        for leg, new in zip(self.legs, others, strict=True):
+            if old != new:
+                self.report(leg.name, f"other buckets {when}", f"MinIO {sorted(old)}, cluster {sorted(new)}", None)
+        found = []
+        for bucket in sorted(old.intersection(*others)):
+            listings = [objects.versions(server, bucket) for server in self.servers]
+            for key in sorted(set().union(*listings)):
+                found.append((bucket, key))
+                if len({tuple(objects.contents(listing.get(key, []))) for listing in listings}) > 1:
+                    self.compare_object(bucket, key, when)
         return found
 
     def end(self) -> None:
@@ -168,10 +202,9 @@ class Judge:
         found = self.compare_all_objects("at the end")
         for bucket, key in found:
             self.call(Call("anonymous", "GetObject", bucket, key))
-        # A Deny binds the cluster's root key too.
-        for bucket in self.edited:
+        # A Deny binds a cluster's root key too.
+        for bucket in BUCKETS:
             self.drop_policy(bucket)
-        self.edited.clear()
         for bucket, key in found:
             locks = ["GetObjectLegalHold", "GetObjectRetention"] if bucket == "locked" else []
             for name in ("GetObject", "GetObjectTagging", *locks):

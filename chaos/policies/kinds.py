@@ -7,33 +7,28 @@ import re
 from dataclasses import replace
 
 from calls import Call
-from differences import Disagreement
-from names import BUCKETS
+from differences import Case
+from names import BUCKETS, LATER_BUCKETS
 from servers import Server
 
 # What differs between messages with one cause: quoted names, callers and buckets.
-PARTICULARS = re.compile(rf'"[^"]*"|(user|key|root)[-.]\S+|(?<=bucket )({"|".join(BUCKETS)})')
+PARTICULARS = re.compile(rf'"[^"]*"|(user|key|root)[-.]\S+|(?<=bucket )({"|".join(BUCKETS + LATER_BUCKETS[::-1])})')
 
 
-def kind_of(case: Disagreement, cluster: Server) -> str:
+def kind_of(case: Case, cluster: Server) -> str:
     call, old, new = case.call, case.old, case.new
     if old.allowed and new.allowed:
         has_more = call.name.startswith("List") and not set(call.result(new)) <= set(call.result(old))
         return f"{'more' if has_more else 'another result'}: {call.name}"
     direction = "more" if new.allowed else "less" if old.allowed else "another error"
-    if refusal := refused_signature(call, [case.minio, cluster]):
+    if refusal := refused_signature(call, [case.witness.minio, cluster]):
         return f"{direction}: {refusal}"
-    if call.name == "ListBuckets" and new.allowed and not call.result(new):
-        return "another error: ListBuckets is denied at MinIO, and empty at the cluster"
-    is_later = call.bucket not in ("", *BUCKETS) and call.name != "CreateBucket"
     if new.allowed:
-        return f"more: {'calls in a later bucket' if is_later else gain(case, cluster)}"
-    if new.denied and call.caller != "anonymous" and (is_later or case.edited):
-        return f"{direction}: signed calls {'in a later bucket' if is_later else 'after an edit of the bucket policy'}"
+        return f"more: {gain(case, cluster)}"
     if not old.allowed:
-        return f"another error: {old.code} at MinIO, {new.code} at the cluster"
+        return f"another error: {circumstances(call)}, {old.code} at MinIO, {new.code} at the cluster"
     message = PARTICULARS.sub("_", " ".join(new.texts("Message")).partition(": ")[0])
-    return f"less: {call.name}, {new.code} {message}".strip()
+    return f"less: {circumstances(call)}, {new.code} {message}".strip()
 
 
 def refused_signature(call: Call, servers: list[Server]) -> str | None:
@@ -46,7 +41,7 @@ def refused_signature(call: Call, servers: list[Server]) -> str | None:
     return None
 
 
-def gain(case: Disagreement, cluster: Server) -> str:
+def gain(case: Case, cluster: Server) -> str:
     call = case.call
     if "trashed" in call.options:
         return f"{'deleting' if call.writes else 'reading'} a version in the trash"
@@ -54,7 +49,9 @@ def gain(case: Disagreement, cluster: Server) -> str:
         acl = cluster.send(replace(call, caller="root", name="GetObjectAcl", options={}))
         if call.operation.on == "object" and not call.writes and b"AllUsers" in acl.body:
             return "anonymous reads of an object with a public ACL"
-        if case.edited:
-            return "anonymous calls after an edit of the bucket policy"
+    return f"{circumstances(call)}, {case.old.code} at MinIO"
+
+
+def circumstances(call: Call) -> str:
     version = {None: "", "null": " of the version null"}.get(call.options.get("version"), " of a version")
-    return f"{call.name}{version} by {call.caller.partition('-')[0]}, {case.old.code} at MinIO"
+    return f"{call.name}{version} by {call.caller.partition('-')[0]}"

@@ -2,6 +2,8 @@
 
 BUCKETS = ["plain", "versioned", "locked"]
 LATER_BUCKETS = ["later", "later-too"]
+# The clusters. One imports MinIO, and one gets the same `mc` lines and calls from the start.
+IMPORTED, SCRIPTED = "imported", "scripted"
 USERS = ["user-1", "user-2", "user-3"]
 GROUPS = ["group-1", "group-2"]
 FOLDERS = ["a/", "b/", "user-1/", "user-2/"]

@@ -39,6 +39,10 @@ def contents(of_key: list[Version]) -> list[str]:
     return [version.content for version in of_key]
 
 
+def without_markers(of_key: list[str]) -> list[str]:
+    return [content for content in of_key if content != MARKER]
+
+
 def bucket_policy(server: Server, bucket: str) -> str:
     response = server.send(Call("root", "GetBucketPolicy", bucket))
     return response.body.decode() if response.code == "OK" else ""

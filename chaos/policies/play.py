@@ -1,20 +1,21 @@
 """Plays a script, which is a list of lines, on new servers.
 
-    statement ...     adds to a policy document, see documents.py
-    mc ...            a line of MinIO's client, in which ALIAS stands for the server
-    dfsctl ...        a step of the move
-    switch            the move is over. Calls and `mc` lines went to MinIO alone, and now go to both servers
-    CALLER ...        a call, see calls.py
+    statement ...       adds to a policy document, see documents.py
+    mc ...              a line of MinIO's client, in which ALIAS stands for the server
+    dfsctl ...          a step of the move, at the imported cluster
+    switch              the move is over. Until now, calls and `mc` lines did not go to the imported cluster
+    CALLER ...          a call, see calls.py
+    differs NAME: CALL  a call that must show this named difference at each cluster
 """
 
 from collections import Counter
 from dataclasses import dataclass, field
 
 from calls import Call
+from differences import OWNERS_TRASH
 from documents import append_statement
-from helpers import dfsctl, result_of
 from judge import Judge
-from names import USERS
+from names import IMPORTED, USERS
 from servers import own_servers, write_credentials
 
 
@@ -25,6 +26,8 @@ class Fault:
     steps: list[str]
     call: Call | None
     """The call that shows it."""
+    clusters: list[str]
+    """Those that have a fault of this kind."""
 
 
 @dataclass
@@ -35,18 +38,20 @@ class Outcome:
 
 
 def is_call(step: str) -> bool:
-    return step.split()[0] not in ("statement", "mc", "dfsctl", "switch")
+    return step.split()[0] not in ("statement", "mc", "dfsctl", "switch", "differs")
 
 
-def play(steps: list[str]) -> Outcome:
+def play(steps: list[str], names: list[str]) -> Outcome:
+    """`names` chooses the clusters."""
     outcome = Outcome()
     taken: list[str] = []
 
-    def report(kind: str, detail: str, call: Call | None) -> None:
-        outcome.faults.setdefault(kind, Fault(kind, detail, list(taken), call))
+    def report(cluster: str, kind: str, detail: str, call: Call | None) -> None:
+        fault = outcome.faults.setdefault(kind, Fault(kind, detail, list(taken), call, []))
+        fault.clusters += [name for name in names if cluster in ("", name) and name not in fault.clusters]
 
-    with own_servers() as (minio, cluster):
-        judge = Judge(minio, cluster, report)
+    with own_servers(names) as (minio, clusters):
+        judge = Judge(minio, clusters, report)
         player, outcome.counts = Player(judge), judge.counts
         try:
             for step in steps:
@@ -54,37 +59,61 @@ def play(steps: list[str]) -> Outcome:
                 player.take(step)
             judge.end()
         except Exception as error:
-            report(f"the script ends in {type(error).__name__}", f"{taken[-1]}: {error}", None)
+            report("", f"the script ends in {type(error).__name__}", f"{taken[-1]}: {error}", None)
     return outcome
 
 
 class Player:
     def __init__(self, judge: Judge) -> None:
-        self.judge, self.has_switched = judge, False
-        self.imported_users: dict[str, str] = {}
+        self.judge, self.has_switched, self.has_imported_users = judge, False, False
+        self.imported = [leg.cluster for leg in judge.legs if leg.name == IMPORTED]
+        self.set_up = [server for server in judge.servers if server not in self.imported]
         for user in USERS:
             write_credentials(f"{user}.env", user)
 
     def take(self, step: str) -> None:
-        judge = self.judge
         verb, _, rest = step.partition(" ")
         if verb == "statement":
             append_statement(step)
         elif verb == "dfsctl":
-            plan = result_of(dfsctl(f"--output json {rest}", timeout=300))
-            self.imported_users |= {user["source"]: user["name"] for user in plan.get("users", [])}
+            self.has_imported_users |= "--iam" in rest
+            for cluster in self.imported:
+                cluster.dfsctl(rest)
         elif verb == "switch":
-            self.has_switched = True
-            for user in self.imported_users.keys() & USERS:
-                judge.rest.add_key(user, self.imported_users[user])
-            judge.compare_all_objects("after the move")
-        elif verb == "mc" and self.has_switched:
-            judge.mc(step)
+            self.switch()
+        elif not self.has_switched:
+            self.prepare(step)
         elif verb == "mc":
-            done = judge.minio.mc(step)
-            assert done.returncode == 0, done.stderr
-        elif self.has_switched:
-            judge.call(Call.parse(step))
+            self.judge.mc(step)
+        elif verb == "differs":
+            name, _, line = rest.partition(": ")
+            self.expect_difference(name, Call.parse(line))
         else:
-            response = judge.minio.send(Call.parse(step))
-            assert response.allowed, response.code
+            self.judge.call(Call.parse(step))
+
+    def prepare(self, step: str) -> None:
+        """Before the switch, every step must succeed."""
+        for server in [self.judge.minio] if step.startswith("mc admin cluster") else self.set_up:
+            if is_call(step):
+                response = server.send(Call.parse(step))
+                assert response.allowed, f"{server.name}: {response.code}"
+            else:
+                done = server.mc(step)
+                assert done.returncode == 0, f"{server.name}: {done.stdout}{done.stderr}"
+        self.judge.accounts.note(step)
+
+    def switch(self) -> None:
+        self.has_switched = True
+        for leg in self.judge.legs:
+            # A user who was moved by hand has more rights than its S3 key.
+            if leg.name != IMPORTED or self.has_imported_users:
+                leg.add_keys()
+        self.judge.compare_all_objects("after the move")
+
+    def expect_difference(self, name: str, call: Call) -> None:
+        judge = self.judge
+        before = judge.counts[f"excused as {name}"]
+        judge.call(call)
+        legs = [leg for leg in judge.legs if name != OWNERS_TRASH or leg.name != IMPORTED]
+        if judge.counts[f"excused as {name}"] != before + len(legs):
+            judge.report("", f"no difference: {name}", str(call), call)

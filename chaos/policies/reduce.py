@@ -18,7 +18,8 @@ def smallest(fault: Fault, seconds: float) -> Fault:
 
     def still_fails(kept: list[int]) -> bool:
         nonlocal best
-        found = play([steps[index] for index in sorted(fixed + kept)]).faults.get(fault.kind)
+        script = [steps[index] for index in sorted(fixed + kept)]
+        found = play(script, fault.clusters[:1]).faults.get(fault.kind)
         best = found if found and len(found.steps) <= len(best.steps) else best
         return bool(found)
 

@@ -1,4 +1,4 @@
-"""The cluster's REST API, which must not allow a user what S3 has denied."""
+"""A cluster's REST API, which must not allow a user what S3 has denied."""
 
 import http.client
 import json
@@ -8,20 +8,22 @@ import urllib.parse
 from pathlib import Path
 from typing import Any
 
+from accounts import name_of
 from calls import Call
 from wire import ADDRESS, TIMEOUT_SECONDS, Response, exchange
 
 
 class Rest:
-    def __init__(self) -> None:
-        folder = Path("disk/metadata")
+    name = "REST"
+
+    def __init__(self, folder: Path) -> None:
         self.endpoint = tomllib.loads((folder / "dfsctl.toml").read_text())["metadata"][0]
         self.tls = ssl.create_default_context(cafile=folder / "ca.pem")
         self.keys = {"root": (folder / "admin.key").read_text().strip()}
 
-    def add_key(self, user: str, name_here: str) -> None:
-        """Gives an imported user an API key without limits. A disabled user may get none."""
-        response = self.send("root", "POST", "/keys", body={"label": "oracle", "user": name_here})
+    def add_key(self, user: str) -> None:
+        """Gives a user an API key without limits. A disabled user may get none."""
+        response = self.send("root", "POST", "/keys", body={"label": "oracle", "user": user})
         if response.allowed:
             self.keys[user] = json.loads(response.body)["api_key"]
 
@@ -55,15 +57,11 @@ class Rest:
 
     def allows(self, call: Call, version: str | None) -> bool | None:
         """Sends the REST request that does the same as the call. Returns None if there is no such request."""
-        address = call.options.get("from", ADDRESS)
+        user, address = name_of(call.caller), call.options.get("from", ADDRESS)
 
         def attempt(method: str, route: str, body: object = None, **query: str) -> bool:
-            return self.send(call.caller, method, route, body, address, **query).allowed
+            return self.send(user, method, route, body, address, **query).allowed
 
-        # Tags, ACLs and locks need rights that the REST request does not need.
-        has_more = any(name.startswith("x-amz-") and name != "x-amz-copy-source" for name in call.options)
-        if has_more or version == "null":
-            return None
         path, query = f"/{call.bucket}/{call.key}", {"version": version} if version else {}
         match call.name:
             case "GetObject" | "HeadObject":
@@ -72,7 +70,7 @@ class Rest:
                 return attempt("GET", "/files", prefix=path)
             case "ListObjectVersions":
                 # Only deleted files are more than a plain listing shows.
-                listing = self.send(call.caller, "GET", "/files", None, address, prefix=path, include_deleted="true")
+                listing = self.send(user, "GET", "/files", None, address, prefix=path, include_deleted="true")
                 return any(file["deleted"] for file in entries(listing, "files"))
             case "PutObject":
                 return attempt("POST", "/files", {"path": path})

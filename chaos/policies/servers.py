@@ -1,4 +1,7 @@
-"""A new MinIO and a new `dfsctl serve` for one script, on the loopback interface and with the same root key."""
+"""A new MinIO and new clusters for one script, on the loopback interface and with the same root key.
+
+Scripts cannot share servers: `*` in a policy reaches every bucket, and `import --all` takes every user.
+"""
 
 import contextlib
 import os
@@ -10,23 +13,22 @@ from collections.abc import Iterator
 from functools import cache
 from pathlib import Path
 
+from accounts import name_of
 from botocore.credentials import Credentials
-from calls import Call
-from helpers import DFSCTL, checked, run, until
-from wire import ADDRESS, Response, send
+from calls import ADMIN, Call
+from helpers import DFSCTL, checked, dfsctl, result_of, run, until
+from wire import ADDRESS, Request, Response, send
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 ALIAS = "ALIAS"
 QUIET = dict.fromkeys(["MINIO_UPDATE", "MINIO_CALLHOME_ENABLE", "MINIO_BROWSER", "MC_UPDATE"], "off")
+# With one thread, MinIO and mc need a third less CPU time.
+QUIET |= {"GOMAXPROCS": "1"}
 
 
 def secret(caller: str) -> str:
     """The caller `user-1` has its key's first secret, and `user-1:2` the second."""
     return f"secret-of-{caller.replace(':', '-')}"
-
-
-def key_pair(caller: str) -> Credentials:
-    return Credentials(caller.partition(":")[0], secret(caller))
 
 
 @cache
@@ -41,14 +43,19 @@ class Server:
     """An S3 server, with the sessions and multipart uploads that a script has begun there."""
 
     def __init__(self, name: str, port: int) -> None:
-        self.name, self.endpoint = name, f"{ADDRESS}:{port}"
+        self.name, self.port, self.endpoint = name, port, f"{ADDRESS}:{port}"
         self.sessions: dict[str, Credentials] = {}
         self.uploads: dict[tuple[str, str], dict[str, str]] = {}
+        self.stand_ins: dict[str, str] = {}
+        """Access keys that have another name here."""
 
     def send(self, call: Call, version: str | None = None) -> Response:
         upload = self.uploads.get((call.bucket, call.key), {}) if call.operation.on == "upload" else {}
-        credentials = None if call.caller == "anonymous" else self.sessions.get(call.caller) or key_pair(call.caller)
-        return send(self.endpoint, call.request(version, **upload), credentials)
+        return send(self.endpoint, call.request(version, **upload), self.credentials(call.caller))
+
+    def credentials(self, caller: str) -> Credentials | None:
+        access_key = self.stand_ins.get(name_of(caller), name_of(caller))
+        return None if caller == "anonymous" else self.sessions.get(caller) or Credentials(access_key, secret(caller))
 
     def remember(self, call: Call, response: Response) -> None:
         """Keeps the ids from the response to an allowed call."""
@@ -63,6 +70,12 @@ class Server:
         elif call.name in ("CompleteMultipartUpload", "AbortMultipartUpload"):
             del self.uploads[target]
 
+    def admin(self, route: str, body: str = "", **query: str) -> None:
+        """A change by MinIO's own API, as root. It costs much less than a run of mc."""
+        request = Request("PUT", f"{ADMIN}/{route}", query, body=body.encode())
+        response = send(self.endpoint, request, self.credentials("root"))
+        assert response.allowed, f"{route}: {response.body!r}"
+
     def mc(self, line: str) -> subprocess.CompletedProcess[str]:
         """Runs a line such as `mc admin user add ALIAS ...` as root, with this server as the alias."""
         variables = {f"MC_HOST_{ALIAS}": f"http://root:{secret('root')}@{self.endpoint}", "HOME": os.getcwd()}
@@ -72,27 +85,83 @@ class Server:
         return done
 
 
+class Cluster(Server):
+    """A `dfsctl serve`, whose folder has its name."""
+
+    def __init__(self, name: str, port: int) -> None:
+        super().__init__(name, port)
+        self.folder = Path(name, "metadata").resolve()
+        self.live_keys: dict[str, str] = {}
+        """The parent of each service account."""
+
+    def dfsctl(self, line: str, user: str = "", code: int | None = 0) -> subprocess.CompletedProcess[str]:
+        """As the administrator, or as a user who has an API key."""
+        config = self.folder / f"{user or 'dfsctl'}.toml"
+        variables = os.environ | {"DFSCTL_CONFIG": str(config), "XDG_STATE_HOME": f"{os.getcwd()}/{self.name}.state"}
+        done: subprocess.CompletedProcess[str] = dfsctl(f"--output json {line}", code=code, env=variables, timeout=300)
+        return done
+
+    def mc(self, line: str) -> subprocess.CompletedProcess[str]:
+        """dfsctl stands in for the lines of `mc admin` that a cluster does not take."""
+        match line.split()[1:]:
+            case ["admin", "group", "add", _, group, *users]:
+                # If the group is missing and cannot be made, the next command says so.
+                self.dfsctl(f"group add {group}", code=None)
+                return self.dfsctl(f"group join {group} {' '.join(users)}", code=None)
+            case ["admin", "group", "remove", _, group, *users]:
+                return self.dfsctl(f"group leave {group} {' '.join(users)}", code=None)
+            case ["admin", "user", "disable", _, user]:
+                return self.dfsctl(f"user disable {user}", code=None)
+            case ["admin", "user", "svcacct", "add", _, parent, "--access-key", key, *_]:
+                self.live_keys[key] = parent
+            case ["admin", "user", "svcacct", "disable", _, key]:
+                return self.revoke(key, self.live_keys.pop(key))
+            case ["admin", "user", "svcacct", "edit", _, key, "--secret-key", renewed]:
+                return self.renew(key, renewed) if key in self.live_keys else subprocess.CompletedProcess(line, 0)
+        return super().mc(line)
+
+    def renew(self, key: str, renewed: str) -> subprocess.CompletedProcess[str]:
+        """Only an import can replace the secret of a service account. So another key takes its place.
+
+        MinIO removes the key's policy in an edit that names none.
+        """
+        parent = self.live_keys[key]
+        self.revoke(key, parent).check_returncode()
+        self.stand_ins[key] = renewed.removeprefix("secret-of-")
+        pair = f"--access-key {self.stand_ins[key]} --secret-key {renewed}"
+        return super().mc(f"mc admin user svcacct add {ALIAS} {parent} {pair}")
+
+    def revoke(self, key: str, parent: str) -> subprocess.CompletedProcess[str]:
+        user = "admin" if parent == "root" else parent
+        keys = result_of(self.dfsctl(f"s3key ls --user {user}"))["s3_keys"]
+        found = next(one for one in keys if one["access_key"] == self.stand_ins.get(key, key))
+        return self.dfsctl(f"s3key revoke {found['credential_id']} --user {user}", code=None)
+
+
 @contextlib.contextmanager
-def own_servers() -> Iterator[tuple[Server, Server]]:
-    """Enters an empty folder, in which minio.env has MinIO's root key. dfsctl then talks to the cluster."""
+def own_servers(names: list[str]) -> Iterator[tuple[Server, list[Cluster]]]:
+    """Starts MinIO and these clusters, and enters an empty folder, in which minio.env has MinIO's root key."""
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="chaos-", ignore_cleanup_errors=True))
         stack.enter_context(contextlib.chdir(folder))
-        os.environ.update(DFSCTL_CONFIG=f"{folder}/disk/metadata/dfsctl.toml", XDG_STATE_HOME=f"{folder}/state")
-        old, s3, console, web = free_ports(4)
-        minio, cluster = Server("MinIO", old), Server("cluster", s3)
-        root = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": secret("root")}
+        ports = iter(free_ports(1 + 3 * len(names)))
+        minio, clusters = Server("MinIO", next(ports)), [Cluster(name, next(ports)) for name in names]
+        root = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": secret("root"), "HOME": folder}
         # MINIO_CI_CD lets it use the root disk, and reserve less memory.
-        variables = root | QUIET | {"HOME": folder, "MINIO_CI_CD": "on"}
+        variables = root | QUIET | {"MINIO_CI_CD": "on"}
         line = f"server --address {minio.endpoint} data"
-        first = stack.enter_context(running(program("minio", "chaos/s3/minio.txt"), line, variables, "minio.log"))
-        line = f"serve disk --plain-http --listen {ADDRESS} --s3-port {s3} --console-port {console} --web-port {web}"
-        second = stack.enter_context(running(DFSCTL, line, os.environ | root, "serve.log"))
-        wait_for(first, "minio.log", f"API: http://{minio.endpoint}")
-        wait_for(second, "serve.log", "Ready.")
+        process = stack.enter_context(running(program("minio", "chaos/s3/minio.txt"), line, variables, "minio.log"))
+        starts = [(process, "minio.log", f"API: http://{minio.endpoint}")]
+        for cluster in clusters:
+            line = f"serve {cluster.name} --plain-http --listen {ADDRESS} --s3-port {cluster.port}"
+            line += f" --console-port {next(ports)} --web-port {next(ports)}"
+            log = f"{cluster.name}.log"
+            starts.append((stack.enter_context(running(DFSCTL, line, os.environ | root, log)), log, "Ready."))
+        for start in starts:
+            wait_for(*start)
         until("MinIO's first response", lambda: minio.send(Call("root", "ListBuckets")).allowed)
         write_credentials("minio.env", "root", f"AWS_ENDPOINT_URL=http://{minio.endpoint}\n")
-        yield minio, cluster
+        yield minio, clusters
 
 
 def write_credentials(file: str, caller: str, more: str = "") -> None:
