@@ -161,7 +161,9 @@ def missing_key(case: Case) -> bool:
     call = case.call
     bucket, key = call.source if call.name == "CopyObject" else (call.bucket, call.key)
     if case.old.denied and case.new.missing:
-        return case.minio_allows("ListObjectsV2", bucket, key)
+        # A copy looks at its source first, which tells a reader no more than GetObject does.
+        telling = ["ListObjectsV2", *(["GetObject"] if call.name == "CopyObject" else [])]
+        return any(case.minio_allows(name, bucket, key) for name in telling)
     # MinIO reads an object's tags before it authorizes a call on them, and so tells any caller.
     tells_all = call.name.endswith("ObjectTagging") and case.old.missing
     return tells_all and case.new.denied and not case.minio_allows("ListObjectsV2", bucket, key)
