@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from calls import Call
 from documents import Statement, applies
-from names import BUCKETS, KEYS, LATER_BUCKETS, SCRIPTED
+from names import KEYS, SCRIPTED
 from objects import MARKER
 from wire import ADDRESS, Response
 from witness import Witness
@@ -122,7 +122,9 @@ def binding_bucket_policy(case: Case) -> bool:
             for action, resource in case.needs
             if (bucket := resource.partition("/")[0]) not in case.unedited
         )
-    buckets = {call.bucket, call.source[0]} - {""} or {*BUCKETS, *LATER_BUCKETS}
+    buckets = {call.bucket, call.source[0]} - {""}
+    if call.name == "ListBuckets":
+        buckets = set(case.result(case.new)) - set(case.result(case.old))
     allows = [one for bucket in buckets for one in witness.bucket_statements(bucket, "Allow")]
     if not allows or witness.accounts.user(call.caller) == "root" or call.writes and case.old.allowed:
         return False
