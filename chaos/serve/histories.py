@@ -259,7 +259,6 @@ def and_its_member_is_removed_just_before_a_stop():
 
 
 def put_back_or_restored_beside_healthy_machines():
-    make_network()
     fresh("a", "b", "c")
     host = ("--host", f"main={HOST}")
     server, ledger = serve("a", *host), Ledger("a")
@@ -324,6 +323,28 @@ def put_back_or_restored_beside_healthy_machines():
     rejoins(Server("y", *host))
 
 
+def stopped_before_it_heard_of_the_growth():
+    fresh("a", "b", "c")
+    words = ("a", "b", "c", "--host", f"main={HOST}")
+    server, ledger = serve(*words), Ledger("a")
+    put(ledger)
+    server.process.send_signal(signal.SIGSTOP)
+    peers = [Peer("fourth", 4), Peer("fifth", 5)]
+    dfsctl("cluster approve", *[peer.begin_join() for peer in peers])
+    for peer in peers:
+        peer.end_join()
+    until("a member on each machine", lambda: voters().keys() == {"main-meta", "fourth-meta", "fifth-meta"})
+    server.process.kill()
+    until("the end of its servers", lambda: not servers())
+    # No member here can get ready: this one is blank, and the other two were removed.
+    shutil.rmtree("a/metadata/member")
+    server = serve(*words)
+    until("three members", are_three)
+    until("the files", lambda: ledger.verify() is None, tolerated=S3_ERRORS)
+    server.stop()
+
+
+make_network()
 run_cases(
     first_of_two_put_back,
     old_disk_returns_after_a_restore,
@@ -334,4 +355,5 @@ run_cases(
     first_disk_from_before_a_restore_and_the_growth,
     and_its_member_is_removed_just_before_a_stop,
     put_back_or_restored_beside_healthy_machines,
+    stopped_before_it_heard_of_the_growth,
 )

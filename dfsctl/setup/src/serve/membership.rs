@@ -5,11 +5,13 @@ mod moves;
 
 use cluster_health::machines::machine_of;
 use dfs_client::{Client, ErrorCode, v1};
+use tokio::time::timeout;
 
 use super::disk::Disk;
 use super::history::former_name;
 use super::instance::Instance;
-use super::manifest::{DiskRecord, MemberState};
+use super::manifest::{DiskRecord, MemberState, Phase};
+use super::start::PATIENCE;
 use crate::CliError;
 use crate::machine::disk_layout::{DiskLayout, MEMBERS, member_dir};
 use crate::node::redundancy::must_be_redundant;
@@ -80,6 +82,42 @@ impl Instance {
             disk.file(&former.file_name().unwrap_or_default().to_string_lossy()).display()
         ));
         Ok(())
+    }
+
+    /// Machines may have joined just before the last stop, so that the manifest lacks their members. The members here that have made
+    /// room for them still know them. Returns whether the manifest has them now, on the word of their leader.
+    pub async fn follow_unnoticed_growth(&mut self) -> bool {
+        if self.manifest.phase != Phase::Running {
+            return false;
+        }
+        let Some(client) = self.client_of_other_machines().await else { return false };
+        if !timeout(PATIENCE, client.members()).await.is_ok_and(|listed| listed.is_ok()) {
+            return false;
+        }
+        // The upkeep repeats a step that fails, and reports it.
+        drop(self.follow_members(&client).await);
+        if self.manifest.remote_members().next().is_none() {
+            return false;
+        }
+        self.manifest.has_peers = true;
+        let applied = self.apply(&[v1::ServerRole::Metadata]);
+        self.report("save", applied);
+        true
+    }
+
+    /// None if no member here knows of one elsewhere.
+    async fn client_of_other_machines(&self) -> Option<Client> {
+        let own = self.connect(&self.manifest.admin_key).await.ok()?;
+        let surveys = own.surveys().await.into_iter().filter_map(|(_, says)| says.ok());
+        let is_remote = |member: &v1::SurveyedMember| {
+            self.manifest.disks.values().flat_map(|disk| &disk.member).all(|here| here.name != member.name)
+        };
+        let remote = surveys.flat_map(|says| says.members).filter(is_remote);
+        let mut config = own.config().clone();
+        config.members = remote.map(|member| member.address).collect();
+        config.members.sort();
+        config.members.dedup();
+        if config.members.is_empty() { None } else { Client::connect(config).await.ok() }
     }
 
     /// Returns whether nothing was left to do.

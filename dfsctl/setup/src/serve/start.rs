@@ -223,6 +223,9 @@ impl Instance {
             }
             self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;
             if poll.is_late() && !is_explained {
+                if self.follow_unnoticed_growth().await {
+                    return Ok(());
+                }
                 let hint =
                     "they need most of their disks. If those are lost for good, see `dfsctl cluster recover`";
                 self.report::<()>(
