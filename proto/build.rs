@@ -24,6 +24,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "folder_moves",
         "link",
         "import",
+        "iam",
+        "access_report",
         "published",
         "readers",
         "restore",
@@ -78,6 +80,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".dfs.v1.AdmitResponse.credentials")
         .boxed(".dfs.v1.ErrorDetail.advice")
         .boxed(".dfs.v1.PutS3Key.root_password")
+        .boxed(".dfs.v1.Restriction.iam_policy")
         // Few writes are edits.
         .boxed(".dfs.v1.CommitUpload.edit")
         .boxed(".dfs.v1.PutInline.edit")
@@ -166,6 +169,8 @@ const SHOWN: &[&str] = &[
     "publish",
     "root",
     "below",
+    "attached",
+    "managed",
 ];
 
 /// The services that clients call at a metadata server. All their methods have one message as the request and one as the
@@ -251,13 +256,16 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
 
 /// Passwords of users, which no fast hash may cover. `current` is a proof and no argument. `check_secrets` changes no result,
 /// and a leader of release 1.0.0-rc.1 does not see it.
-const NOT_ARGUMENTS: [(&str, &str); 6] = [
+const NOT_ARGUMENTS: [(&str, &str); 9] = [
     ("AppendPageRequest", "check_secrets"),
     ("SetPasswordRequest", "password"),
     ("SetPasswordRequest", "current"),
     ("CreateApiKeyRequest", "current"),
     ("CreateS3KeyRequest", "current"),
     ("CreateS3KeyRequest", "imported_secret_key"),
+    ("CreateS3KeyWithPolicyRequest", "current"),
+    ("CreateS3KeyWithPolicyRequest", "imported_secret_key"),
+    ("ReplaceS3KeyRequest", "imported_secret_key"),
 ];
 
 /// Implements `Arguments` (`src/arguments.rs`) for all requests.

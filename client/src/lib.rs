@@ -68,11 +68,11 @@ mod watch;
 
 pub use admission::keep_freed_memory;
 pub use admission::{RateLimit, Reservation};
+pub use calls::{AccessReport, IamPolicyOptions, InvitationOptions, NewReaders, PolicyReach};
 pub use calls::{
     EndedLinks, FolderLinks, LEASE_RENEWAL, Lease, LockMode, MovedFolder, NewLink, QuotaOf, RenamedPrefix,
     StillPublished,
 };
-pub use calls::{InvitationOptions, NewReaders};
 pub use chunk_format::customer_key::{self, CustomerKey};
 pub use chunk_format::leaf::LeafProof;
 pub use client::Client;

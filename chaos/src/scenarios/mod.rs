@@ -70,6 +70,7 @@ mod memory;
 mod metadata_disk;
 mod metadata_rot;
 mod metrics;
+mod minio_rights;
 mod mirror;
 mod mount;
 mod named_commits;
@@ -229,6 +230,9 @@ pub const SCENARIOS: &[Scenario] = &[
     readers::SEEDS,
     readers::KEPT_SHARES,
     readers::PUBLISHED,
+    readers::POLICY_GUIDE,
+    minio_rights::CASES,
+    minio_rights::SEEDS,
     clones::CLONE_AS_OF,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,
@@ -411,6 +415,8 @@ pub const SCENARIOS: &[Scenario] = &[
     serve_access::SERVE_WEBSITES,
     serve_access::SERVE_ADDRESSES,
     serve_access::SERVE_LIKE_MINIO,
+    serve_access::SERVE_MC_ADMIN,
+    serve_access::SERVE_CONSOLE_ADDRESS,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,
     shared_buckets::EDIT_LEVEL,

@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 
-use crate::things::{FOLDER, folder_place, new_link_id};
+use crate::things::{FOLDER, POLICY, SECRET_KEY, folder_place, new_link_id};
 use crate::{Need, Things, mutation};
 
 fn a_chunk() -> v1::PageChunk {
@@ -182,6 +182,24 @@ cases! {
     };
     create_s3_key: CreateS3KeyRequest, Self_, |t| { mutation: mutation(), user: "ann".into() };
     list_s3_keys: ListS3KeysRequest, Self_, |t| { user: "ann".into() };
+    create_s3_key_with_policy: CreateS3KeyWithPolicyRequest, Self_, |t| {
+        mutation: mutation(), user: "ann".into(), document: POLICY.into()
+    };
+    replace_s3_key: ReplaceS3KeyRequest, Admin, |t| {
+        mutation: mutation(), user: t.user.clone(), imported_access_key: format!("{}-key", t.user),
+        imported_secret_key: SECRET_KEY.into()
+    };
+    put_iam_policy: PutIamPolicyRequest, Admin, |t| {
+        mutation: mutation(), name: t.bucket.clone(), document: POLICY.into()
+    };
+    get_iam_policy: GetIamPolicyRequest, Admin, |t| { name: t.bucket.clone() };
+    list_iam_policies: ListIamPoliciesRequest, Admin, |t| {};
+    delete_iam_policy: DeleteIamPolicyRequest, Admin, |t| { mutation: mutation(), name: t.bucket.clone() };
+    attach_iam_policy: AttachIamPolicyRequest, Admin, |t| {
+        mutation: mutation(), name: t.bucket.clone(), with: t.group.clone()
+    };
+    set_managed_user: SetManagedUserRequest, Admin, |t| { mutation: mutation(), user: t.user.clone() };
+    explain_access: ExplainAccessRequest, Manage, |t| { path: format!("/{}/x", t.bucket) };
     set_password: SetPasswordRequest, Self_, |t| {
         mutation: mutation(), user: "ann".into(), password: "correct horse battery".into()
     };

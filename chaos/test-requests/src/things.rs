@@ -17,6 +17,9 @@ type Client<I> = MetadataClient<InterceptedService<Channel, I>>;
 
 /// The block of a folder that is published. Nobody looks at what it says.
 pub(crate) const FOLDER: &[u8] = b"names and CIDs";
+pub(crate) const POLICY: &str =
+    r#"{"Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}}"#;
+pub(crate) const SECRET_KEY: &str = "the-secret-of-an-imported-key";
 
 /// Things of ann on which all operations are tried.
 pub struct Things {
@@ -31,7 +34,7 @@ pub struct Things {
     pub(crate) link_id: Bytes,
     /// A publication of the folder, of which no data is there yet.
     pub(crate) publication: u64,
-    /// A user and a group that nobody needs.
+    /// A user with an imported S3 key, and a group, that nobody needs. A policy has the bucket's name.
     pub(crate) user: String,
     pub(crate) group: String,
 }
@@ -87,6 +90,21 @@ impl Things {
         admin.create_principal(create).await?;
         let create = v1::CreateGroupRequest { mutation: mutation(), name: group.clone() };
         admin.create_group(create).await?;
+        let policy = v1::PutIamPolicyRequest {
+            mutation: mutation(),
+            name: name.into(),
+            document: POLICY.into(),
+            ..Default::default()
+        };
+        admin.put_iam_policy(policy).await?;
+        let pair = v1::CreateS3KeyRequest {
+            mutation: mutation(),
+            user: user.clone(),
+            imported_access_key: format!("{user}-key"),
+            imported_secret_key: SECRET_KEY.into(),
+            ..Default::default()
+        };
+        admin.create_s3_key(pair).await?;
         for &(with, actions) in shares {
             let share = v1::ShareBucketRequest {
                 mutation: mutation(),

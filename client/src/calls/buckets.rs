@@ -57,6 +57,7 @@ impl Client {
             object_lock: options.object_lock,
             publish: options.publish.map(Into::into),
             dry_run: None,
+            bucket_key: None,
             compression: options.compression.map(Into::into),
         };
         let bucket = self.change(build).await?;
@@ -66,6 +67,25 @@ impl Client {
             return Err(older_servers("the bucket publishes nothing"));
         }
         with_its_options(bucket, &options)
+    }
+
+    /// Stores S3's `BucketKeyEnabled`, which is only shown.
+    ///
+    /// # Errors
+    /// `failed_precondition` with the reason `feature_level_too_low` below feature level 12.
+    pub async fn set_bucket_key(&self, name: &str, enabled: bool) -> Result<v1::Bucket> {
+        let build = |mutation| v1::SetBucketRequest {
+            mutation: Some(mutation),
+            name: name.to_owned(),
+            bucket_key: Some(enabled),
+            ..Default::default()
+        };
+        let bucket = self.change(build).await?;
+        if bucket.bucket_key == enabled {
+            Ok(bucket)
+        } else {
+            Err(older_servers("the setting was not stored"))
+        }
     }
 
     /// What the `policy` and `erasure` of these options would mean for a bucket: the space that it takes and the failures that it

@@ -1,6 +1,7 @@
 //! The calls that move no file content, one method each, by what they are about.
 
 mod access;
+mod access_report;
 mod attributes;
 mod audit;
 mod backup;
@@ -15,6 +16,7 @@ mod folder_grants;
 mod folder_links;
 mod folders;
 mod history;
+mod iam;
 mod import;
 mod lifecycle;
 mod links;
@@ -33,9 +35,11 @@ mod unpublish;
 mod users;
 mod website;
 
+pub use access_report::AccessReport;
 pub use file_locks::{LEASE_RENEWAL, Lease, LockMode};
 pub use folder_links::{EndedLinks, FolderLinks};
 pub use folders::{MovedFolder, RenamedPrefix};
+pub use iam::{IamPolicyOptions, PolicyReach};
 pub use links::NewLink;
 pub use new_readers::NewReaders;
 pub use quotas::QuotaOf;

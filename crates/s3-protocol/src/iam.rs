@@ -71,6 +71,31 @@ pub fn permissions(request: &S3Request, is_sigv2: bool) -> Result<Vec<Permission
     Ok(permissions)
 }
 
+/// The action of an operation that the metadata service could not tell from another: a gateway answers it from the bucket's row, or
+/// it lists versions where there may be none. The tickets of callers with an IAM policy name it.
+pub fn ticket_action(operation: Operation) -> Option<&'static str> {
+    use Operation::*;
+    let is_ambiguous = matches!(
+        operation,
+        ListBuckets
+            | CreateBucket
+            | HeadBucket
+            | ListObjectVersions
+            | GetBucketLocation
+            | GetBucketVersioning
+            | GetObjectLockConfiguration
+            | GetBucketAccelerateConfiguration
+            | GetBucketEncryption
+            | PutBucketEncryption
+            | DeleteBucketEncryption
+            | GetBucketLogging
+            | GetBucketReplication
+            | DeleteBucketReplication
+            | GetBucketRequestPayment
+    );
+    is_ambiguous.then(|| action(operation, false))
+}
+
 /// What the headers of a request do beside its operation. A URL can have them in its query.
 fn of_headers(request: &S3Request, operation: Operation, is_sigv2: bool) -> Vec<&'static str> {
     use Operation::{CopyObject, CreateBucket, CreateMultipartUpload, PutObject};

@@ -5,8 +5,10 @@
 //! - [`canonical`]: the signed text of an HTTP request. [`sigv4`], [`sigv2`]: what that text says, and whether a secret has
 //!   signed it. [`validity`]: for how long it is good. [`sigv4_keys`]: a cache of signing keys.
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
+//! - [`minio_policy`]: MinIO's policies as ours.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 //! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
+//! - [`minio_admin`]: the commands of `mc admin` that are supported.
 //! - [`xml`]: documents as trees. [`lifecycle_rules`], [`cors_rules`]: the rules in them. [`rule_file`]: the same in files.
 
 pub mod bucket_policy;
@@ -19,6 +21,8 @@ pub mod event_record;
 mod hex;
 pub mod iam;
 pub mod lifecycle_rules;
+pub mod minio_admin;
+pub mod minio_policy;
 pub mod notification;
 pub mod operation;
 pub mod post_policy;

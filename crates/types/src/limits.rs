@@ -448,6 +448,14 @@ pub const MAX_LISTED_GRANTS: usize = 100;
 pub const MAX_POLICY_BYTES: usize = 20 * KIB as usize;
 /// All texts of a policy: principals, actions, resources, and values of conditions. They are compared for each request.
 pub const MAX_POLICY_TEXTS: usize = 512;
+/// Of the JSON of an IAM policy. MinIO allows 20 KiB, and a policy grows when its `NotAction` is spelled out.
+pub const MAX_IAM_POLICY_BYTES: usize = 64 * KIB as usize;
+/// Actions, resources and values of one IAM policy together. Each request of its holders is compared with them.
+pub const MAX_IAM_POLICY_TEXTS: usize = 2048;
+/// IAM policies that are attached to one user or group.
+pub const MAX_ATTACHED_POLICIES: usize = 10;
+/// Buckets that an imported IAM policy reaches by name.
+pub const MAX_REACHED_BUCKETS: usize = 4096;
 /// A session policy as its token carries it. Any policy of the 2,048 characters that AWS allows packs into less.
 pub const MAX_SESSION_POLICY_BYTES: usize = 3 * KIB as usize;
 /// Files that callers without a credential may put into one bucket. The owner allows as many again with each change of the
@@ -573,6 +581,7 @@ const _: () = assert!(PUBLISHED_PAGE_BYTES + MAX_BLOCKS_IN_PAGE * 32 + 16 * 1024
 const _: () = assert!(2 * MAX_FOLDER_BLOCK_BYTES as usize <= MAX_GRPC_MESSAGE_BYTES);
 // The document of a policy and what was read of it.
 const _: () = assert!(MAX_POLICY_BYTES * 4 <= MAX_COMMAND_BYTES);
+const _: () = assert!(MAX_IAM_POLICY_BYTES * 2 + MAX_REACHED_BUCKETS * 16 + 32 * 1024 <= MAX_COMMAND_BYTES);
 const _: () = assert!(2 * SESSION_MS / SIGNING_KEY_MS + 3 < MAX_SIGNING_KEYS as u64);
 const _: () = assert!(4 * MAX_PASSWORD_BYTES < MAX_LOGIN_BYTES);
 const _: () = assert!(TRASH_PERIOD_MS >= 2 * GRANT_LIFETIME_MS);

@@ -6,6 +6,7 @@ mod feed;
 mod file_locks;
 mod folder_grants;
 mod folder_moves;
+mod iam_policies;
 mod identities;
 mod name_index;
 mod published;
@@ -208,6 +209,7 @@ fn credentials(kv: &dyn KvRead) -> Found {
         hold(is_recorded == row.imported.is_some(), || format!("the record of imported key {id}"))?;
     }
     identities::check(kv)?;
+    iam_policies::check(kv)?;
     let links = all::<Links>(kv)?;
     hold(all::<LinksByOwner>(kv)?.len() == links.len(), || "links of users".into())?;
     for (id, row) in links {

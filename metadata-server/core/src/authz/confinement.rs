@@ -35,12 +35,14 @@ fn by_prefix(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
         AccessRequest::Publication(_, row, _) => &row.key,
         AccessRequest::Bucket(..)
         | AccessRequest::PurgeTrash(_)
+        | AccessRequest::Manage(..)
         | AccessRequest::Permission(_, super::Action::Manage) => "",
         AccessRequest::Operation(_)
         | AccessRequest::SeeBucket(_)
         | AccessRequest::Permission(..)
         | AccessRequest::PermissionAt(..)
         | AccessRequest::ChangeHistory(..)
+        | AccessRequest::Trash(..)
         | AccessRequest::Scope(_) => return None,
     };
     (!key.starts_with(prefix))

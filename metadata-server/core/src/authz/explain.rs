@@ -9,14 +9,16 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_proto::v1::{AccessSource, AccessVerdict};
-use dfs_types::ids::hex;
 use dfs_types::limits::MAX_PERMISSIONS;
 use dfs_types::{Actions, DfsError, PrincipalId};
 
 use super::permissions::bucket_id;
-use super::{AccessRequest, EVERYONE, Rules, S3Action, Target, Viewer, authorize, confinement, policies};
+use super::{
+    AccessRequest, EVERYONE, Rules, S3Action, Target, Viewer, authorize, confinement, forbidden_by_policy,
+    policies,
+};
 use crate::kv::KvRead;
-use crate::query::ANY_NAME;
+use crate::query::{ANY_NAME, has_versions};
 use crate::rows::permissions::Permissions;
 use crate::rows::{self, Tail};
 use crate::rules::features::{self, RELEASE_0_12};
@@ -98,7 +100,7 @@ impl<'a> Explainer<'a> {
         for ((_, subject, Tail(key)), row) in folder_grants::below(kv, id, "")? {
             shares.push(Ground { key, ..share(AccessSource::FolderGrant, subject, row.actions) });
         }
-        if let Some(rules) = rules.as_ref().filter(|rules| rules.0.everyone != 0 && !is_restricted(rules)) {
+        if let Some(rules) = rules.as_ref().filter(|rules| rules.0.everyone != 0 && !rules.is_restricted()) {
             shares.push(share(AccessSource::Share, EVERYONE, rules.0.everyone));
         }
         Ok(Self { kv, bucket, rules, shares, decisions: 0 })
@@ -132,12 +134,48 @@ impl<'a> Explainer<'a> {
                     authorize(self.kv, viewer, AccessRequest::Target(target, called))?.is_allowed();
                 let grounds = self.grounds(viewer, &shares, &target, called)?;
                 self.decisions += 1;
-                verdicts.insert(verdict(is_allowed, &grounds));
+                let mut said = verdict(is_allowed, &grounds);
                 found.grounds.extend(grounds);
+                if said == AccessVerdict::No {
+                    let detours = self.detours(viewer, &target, called)?;
+                    said = if detours.is_empty() { said } else { AccessVerdict::Conditional };
+                    found.grounds.extend(detours);
+                }
+                verdicts.insert(said);
             }
             found.verdicts[index] = of_all(&verdicts);
         }
         Ok(found)
+    }
+
+    /// The Allows by which a viewer who may not do this gets the same effect: by deleting a version, or by granting themselves access.
+    fn detours(
+        &self,
+        viewer: &Viewer,
+        target: &Target<'_>,
+        called: S3Action,
+    ) -> Result<Vec<Ground>, DfsError> {
+        if !viewer.has_rules_in(self.bucket) || viewer.has_link() {
+            return Ok(Vec::new());
+        }
+        let is_denied = forbidden_by_policy(self.kv, viewer, target, called)?.is_some();
+        let others = [
+            (called == S3Action::DeleteObject && has_versions(self.bucket))
+                .then_some((*target, S3Action::DeleteObjectVersion)),
+            (called == S3Action::GetObject && !is_denied).then_some((*target, S3Action::PutObjectAcl)),
+            (!is_denied).then_some((Target::of(self.bucket), S3Action::PutBucketPolicy)),
+        ];
+        let mut all = Vec::new();
+        for (target, other) in others.into_iter().flatten() {
+            if authorize(self.kv, viewer, AccessRequest::Target(target, other))?.is_allowed() {
+                let by_policy = |ground: &Ground| {
+                    !ground.denies
+                        && matches!(ground.source, AccessSource::IamPolicy | AccessSource::BucketPolicy)
+                };
+                all.extend(self.grounds(viewer, &[], &target, other)?.into_iter().filter(by_policy));
+            }
+        }
+        Ok(all)
     }
 
     fn statements(&self) -> &[v1::PolicyStatement] {
@@ -159,7 +197,7 @@ impl<'a> Explainer<'a> {
             let prefixes =
                 prefixes.flat_map(|condition| &condition.values).map(|value| format!("{root}{value}"));
             for pattern in statement.resources.iter().cloned().chain(prefixes) {
-                let pattern = policies::substituted(&pattern, |name| variable(viewer, name));
+                let pattern = policies::substituted(&pattern, |name| policies::variable(viewer, name));
                 let probe = pattern.and_then(|pattern| probe(&pattern, &whole));
                 probes.extend(probe.and_then(|probe| probe.strip_prefix(&root).map(str::to_owned)));
             }
@@ -191,7 +229,7 @@ impl<'a> Explainer<'a> {
         );
         if let Some(rules) = &self.rules {
             all.extend(self.acl_entries(rules, viewer, target, called)?);
-            let allows = !is_restricted(rules);
+            let allows = !rules.is_restricted();
             for (index, statement) in self.statements().iter().enumerate() {
                 let (firm, conditions) = without_open_conditions(statement, target);
                 if (statement.denies || allows) && policies::holds(&firm, viewer, target, called) {
@@ -261,23 +299,10 @@ impl<'a> Explainer<'a> {
     fn is_still_writer(&self, viewer: &Viewer, key: &str) -> Result<bool, DfsError> {
         let target = Target { goes_on: true, ..Target::file(self.bucket, key) };
         Ok(features::level(self.kv)? < RELEASE_0_12
-            || authorize(self.kv, viewer, AccessRequest::Target(target, S3Action::PutObject))?.is_allowed())
+            || (!viewer.is_managed()
+                && authorize(self.kv, viewer, AccessRequest::Target(target, S3Action::PutObject))?
+                    .is_allowed()))
     }
-}
-
-/// With `RestrictPublicBuckets`, a public policy allows nothing.
-fn is_restricted(rules: &Rules) -> bool {
-    let mut statements = rules.0.policy.iter().flat_map(|policy| &policy.statements);
-    rules.block().restrict_bucket && (rules.0.everyone != 0 || statements.any(policies::is_public))
-}
-
-fn variable(viewer: &Viewer, name: &str) -> Option<String> {
-    let user = viewer.row();
-    Some(match name.eq_ignore_ascii_case("aws:userid") {
-        true => hex(&user.principal_id),
-        false if user.aws_username.is_empty() => user.name.clone(),
-        false => user.aws_username.clone(),
-    })
 }
 
 /// Also gives the keys of the open conditions.

@@ -8,11 +8,12 @@ use dfs_types::{BucketId, DfsError, ErrorCode, PrincipalId};
 use super::horizon::limiting_grants;
 use super::lookup::{Listing, listing};
 use super::policies::DELIMITER;
-use super::{AccessRequest, Authorized, S3Action, Target, Viewer, authorize, denied, folders};
+use super::{AccessRequest, Authorized, Horizon, S3Action, Target, Viewer, authorize, denied, folders};
 use crate::kv::KvRead;
 use crate::query;
 use crate::rows;
 use crate::rows::permissions::Permissions;
+use crate::rows::principals::Principals;
 use crate::rules::features::{RELEASE_0_9, require_level};
 
 /// The changes below a prefix.
@@ -51,6 +52,10 @@ pub fn change_feed(
     let (sees_history, visible_after) = match grants.iter().map(|grant| grant.position).min() {
         _ if !sees_history => (false, rights_since(kv, &viewer, &listed)?),
         Some(position) => (false, position),
+        // The past has the names in the trash.
+        None if Horizon::of(kv, &viewer, target, S3Action::ListBucketVersions)?.hides_trash() => {
+            (true, rights_since(kv, &viewer, &listed)?)
+        }
         None => (true, 0),
     };
     Ok(listed.of(ChangeFeed { listing: (*listed).clone(), visible_after, sees_history }))
@@ -69,7 +74,10 @@ fn rights_since(kv: &dyn KvRead, viewer: &Viewer, listed: &Listing) -> Result<u6
     }
     for subject in viewer.subjects() {
         since = since.max(rows::get::<Permissions>(kv, &(bucket, subject))?.map_or(0, |row| row.position));
+        // The row of a group changes with its policies.
+        since = since.max(rows::get::<Principals>(kv, &subject)?.map_or(0, |row| row.position));
     }
+    since = viewer.policies().iter().map(|policy| policy.row.position).fold(since, u64::max);
     Ok(folders::covering(kv, viewer, bucket, &listed.prefix)?
         .iter()
         .map(|row| row.position)

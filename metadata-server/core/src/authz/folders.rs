@@ -3,7 +3,7 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FOLDER_GRANTS;
-use dfs_types::{Action, Actions, BucketId};
+use dfs_types::{Action, Actions, BucketId, PrincipalId};
 
 use super::permissions::bucket_id;
 use super::{AccessRequest, Decision, S3Action, Target, Viewer, denied};
@@ -50,10 +50,17 @@ pub(super) fn granted_anywhere(
     bucket: &v1::BucketRow,
 ) -> Result<Actions, RowError> {
     let id = bucket_id(bucket)?;
-    viewer.subjects().try_fold(Actions::NONE, |all, subject| {
-        let held = rows::scan::<FolderGrants>(kv, &(id, subject), None, MAX_FOLDER_GRANTS)?;
-        Ok(all.or(union(held.into_iter().map(|(_, row)| row))))
-    })
+    viewer.subjects().try_fold(Actions::NONE, |all, subject| Ok(all.or(granted_to(kv, id, subject)?)))
+}
+
+/// The same for the grants of one user or group.
+pub(super) fn granted_to(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    subject: PrincipalId,
+) -> Result<Actions, RowError> {
+    let held = rows::scan::<FolderGrants>(kv, &(bucket, subject), None, MAX_FOLDER_GRANTS)?;
+    Ok(union(held.into_iter().map(|(_, row)| row)))
 }
 
 fn union(grants: impl IntoIterator<Item = v1::PermissionRow>) -> Actions {

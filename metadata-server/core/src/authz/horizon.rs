@@ -12,10 +12,16 @@ use super::{AccessRequest, S3Action, Target, Viewer, authorize, folders};
 use crate::kv::KvRead;
 use crate::rows::files::Files;
 use crate::rows::{self, RowError};
+use crate::rules::features::{self, RELEASE_0_12};
 
-/// A position. What had ended by then is hidden. The default hides nothing.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub struct Horizon(u64);
+/// The default hides nothing.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Horizon {
+    /// What had ended by this position is hidden.
+    since: u64,
+    /// So is all that S3 does not list, because only a policy shows the caller older versions.
+    hides_trash: bool,
+}
 
 impl Horizon {
     /// For a viewer who may do `called` with the target, which is a key or a prefix.
@@ -27,7 +33,10 @@ impl Horizon {
     ) -> Result<Self, RowError> {
         let of_link = viewer.given.as_ref().map_or(0, |given| given.since);
         let of_grants = limiting_grants(kv, viewer, target, called)?.iter().map(|grant| grant.since).min();
-        Ok(Self(of_link.max(of_grants.unwrap_or(0))))
+        let hides_trash = viewer.has_rules_in(target.bucket)
+            && features::level(kv)? >= RELEASE_0_12
+            && !authorize(kv, &viewer.unscoped(), AccessRequest::Trash(target, called))?.is_allowed();
+        Ok(Self { since: of_link.max(of_grants.unwrap_or(0)), hides_trash })
     }
 
     /// The same for the versions of one file.
@@ -35,21 +44,33 @@ impl Horizon {
         if !self.hides_anything() {
             return Ok(self);
         }
-        Ok(Self(self.0.max(rows::get::<Files>(kv, &file)?.map_or(0, |file| file.entered))))
+        let entered = rows::get::<Files>(kv, &file)?.map_or(0, |file| file.entered);
+        Ok(Self { since: self.since.max(entered), ..self })
     }
 
+    /// Whether it hides anything for its age.
     pub(crate) fn hides_anything(self) -> bool {
-        self.0 != 0
+        self.since != 0
+    }
+
+    pub(crate) fn hides_trash(self) -> bool {
+        self.hides_trash
+    }
+
+    /// Whether it shows that the file of this head was deleted.
+    pub(crate) fn shows_deleted(self, head: &v1::HeadRow) -> bool {
+        self.shows(head.version) && (head.marker || !self.hides_trash)
     }
 
     /// Whether it shows what happened at this position, such as a delete.
     pub(crate) fn shows(self, position: u64) -> bool {
-        !self.hides_anything() || position > self.0
+        !self.hides_anything() || position > self.since
     }
 
     /// Whether it shows a version that is not the current content of its file. The number of a delete marker is its position.
     pub(crate) fn shows_version(self, number: u64, row: &v1::VersionRow) -> bool {
         self.shows(if row.marker { number } else { row.replaced_position })
+            && (row.expires_ms == 0 || !self.hides_trash)
     }
 }
 
@@ -65,7 +86,11 @@ pub(super) fn limiting_grants(
     }
     let mut grants = folders::covering(kv, viewer, bucket_id(target.bucket)?, target.key)?;
     grants.retain(|grant| grant.since != 0 && Actions::known(grant.actions).sees_versions());
-    let request = AccessRequest::Target(target, called);
+    // The grants open the trash, and a policy does not. So a policy beside them lifts none of their bounds.
+    let request = match features::level(kv)? >= RELEASE_0_12 {
+        true => AccessRequest::Trash(target, called),
+        false => AccessRequest::Target(target, called),
+    };
     if !grants.is_empty() && authorize(kv, &viewer.without_bound_grants(), request)?.is_allowed() {
         grants.clear();
     }

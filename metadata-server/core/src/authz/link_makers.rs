@@ -15,7 +15,7 @@ use crate::rules::versions::file_of;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum MakerAccess {
     Held,
-    /// The bucket's policy forbids it. That may depend on the visitor's address, or on tags, which apply does not know.
+    /// A policy denies it, or allows it under a condition. That may depend on the visitor's address, or on tags, which apply does not know.
     Conditional,
     Missing,
 }
@@ -72,11 +72,17 @@ pub(crate) fn maker_access(kv: &dyn KvRead, link: &v1::LinkRow) -> Result<MakerA
         if authorize(kv, &maker, AccessRequest::Target(target, *called))?.is_allowed() {
             continue;
         }
-        // Without its ACLs and its policy, the bucket shows whether a permission is left.
+        if maker.iam_statements(target, *called).iter().any(|(_, _, statement)| !statement.denies)
+            && maker.most(&bucket).has(called.action().unwrap_or(Action::Manage))
+        {
+            access = MakerAccess::Conditional;
+            continue;
+        }
+        // Without the bucket's ACLs and policy, and without the maker's Denies, it shows whether a permission is left.
         let plain = v1::BucketRow { has_access_row: false, ..bucket.clone() };
         let is_permitted = AccessRequest::Target(Target::file(&plain, &link.key), *called);
         if forbidden_by_policy(kv, &maker, &target, *called)?.is_none()
-            || !authorize(kv, &maker, is_permitted)?.is_allowed()
+            || !authorize(kv, &maker.without_denies(), is_permitted)?.is_allowed()
         {
             return Ok(MakerAccess::Missing);
         }

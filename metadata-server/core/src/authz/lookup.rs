@@ -12,7 +12,7 @@ use super::{
 };
 use crate::kv::KvRead;
 use crate::query::system::{bucket_by_id, bucket_by_name, head, upload};
-use crate::query::{FileFacts, FileView, file_view};
+use crate::query::{FileFacts, FileView, file_view, has_versions, system};
 use crate::rows;
 use crate::rows::files::Files;
 use crate::rules::uploads;
@@ -35,27 +35,45 @@ pub fn bucket_to_change(
     name: &str,
     changes: &[BucketChange],
 ) -> Result<Authorized<v1::BucketRow>, DfsError> {
-    let bucket = bucket_for(kv, viewer, name, Action::Manage)?;
+    let mut bucket = None;
     for change in changes {
+        bucket = Some(bucket_to_set(kv, viewer, name, *change)?);
         require(kv, viewer, AccessRequest::Scope(ScopeRequest::ChangeBucket(name, *change)))?;
     }
-    Ok(bucket)
+    bucket.map_or_else(|| bucket_for(kv, viewer, name, Action::Manage), Ok)
+}
+
+/// The same for one setting. The caller must still check for which change the ticket was given.
+pub fn bucket_to_set(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    name: &str,
+    change: BucketChange,
+) -> Result<Authorized<v1::BucketRow>, DfsError> {
+    find_bucket(kv, viewer, name, |bucket| AccessRequest::Manage(Target::of(bucket), change.iam_action()))
 }
 
 /// The same for a viewer who wants to see settings that are only for managers. A ticket for reading them is not good for
-/// changing them, so it does not count here whether the ticket allows that.
+/// changing them, so it does not count here whether the ticket allows that. `action` is what IAM calls reading them.
 pub fn managed_bucket(
     kv: &dyn KvRead,
     viewer: &Viewer,
     name: &str,
+    action: &'static str,
 ) -> Result<Authorized<v1::BucketRow>, DfsError> {
-    let bucket = find_bucket(kv, viewer, name, |bucket| AccessRequest::Permission(bucket, Action::List))?;
+    let bucket = bucket_by_name(kv, name)?.ok_or_else(|| not_seen(viewer, name, false))?;
+    let lists = authorize(kv, viewer, AccessRequest::Permission(&bucket, Action::List))?;
+    // An IAM policy names the setting, and need not allow listing too.
+    let is_within = lists.is_allowed() || (viewer.has_policies() && viewer.most(&bucket).has(Action::List));
     // A ticket for the list of buckets says nothing about this one.
     let is_covered = scope::refusal(viewer, AccessRequest::Bucket(&bucket, Action::List)).is_none();
-    if manages(kv, viewer, &bucket)? && is_covered {
-        return Ok(bucket);
+    match authorize(kv, &viewer.unscoped(), AccessRequest::Manage(Target::of(&bucket), action))? {
+        Decision::Allow(proof) if is_within && is_covered => Ok(proof.of(bucket)),
+        _ => {
+            lists.or_hidden(|| not_seen(viewer, name, true))?;
+            Err(denied(format!("only who may manage the bucket {name} sees its settings")))
+        }
     }
-    Err(denied(format!("only who may manage the bucket {name} sees its settings")))
 }
 
 /// The same for a setting that policies have a name for, such as the ACL.
@@ -275,7 +293,8 @@ fn authorize_file(
     let bucket = target.bucket;
     let ask = |request: AccessRequest<'_>| authorize(kv, viewer, request);
     // ACLs and policies can differ from version to version, so with them only the scope is known before the file is read.
-    let before = match (bucket.has_access_row, called.action()) {
+    let has_rules = viewer.has_rules_in(bucket);
+    let before = match (has_rules, called.action()) {
         (false, _) => ask(AccessRequest::Target(target, called))?,
         (true, Some(action)) => {
             ask(AccessRequest::Scope(ScopeRequest::Key(&bucket.name, target.key, action)))?
@@ -294,7 +313,9 @@ fn authorize_file(
         let deletes = matches!(called, S3Action::DeleteObject | S3Action::DeleteObjectVersion);
         let is_seen = file.row.is_some()
             || deletes
-            || ask(AccessRequest::PermissionAt(target, Action::History))?.is_allowed();
+            || ask(AccessRequest::PermissionAt(target, Action::History))?.is_allowed()
+            || (viewer.has_policies()
+                && ask(AccessRequest::Target(target, S3Action::GetObjectVersion))?.is_allowed());
         if !is_seen
             || !ask(AccessRequest::Scope(ScopeRequest::Version(file.file_id, file.version)))?.is_allowed()
         {
@@ -302,7 +323,7 @@ fn authorize_file(
         }
     }
     let with_version = Target { version: found.as_ref().ok().and_then(|file| file.row.as_ref()), ..target };
-    if bucket.has_access_row {
+    if has_rules {
         decision = ask(AccessRequest::Target(with_version, called))?;
     }
     if let Decision::OutsideFolders(_) = decision {
@@ -324,7 +345,7 @@ fn authorize_file(
     }
 }
 
-/// Whether this is an older version, or a deleted file, from before what a bound share shows.
+/// Whether this is an older version, or a deleted file, from before what a bound share shows, or in a trash that no policy opens.
 pub(super) fn is_behind_horizon(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -337,8 +358,35 @@ pub(super) fn is_behind_horizon(
         Some(_) if file.current => false,
         Some(row) => !horizon(S3Action::GetObjectVersion)?.shows_version(file.version, row),
         None if matches!(called, S3Action::DeleteObject | S3Action::DeleteObjectVersion) => false,
-        None => !horizon(S3Action::ListBucketVersions)?.shows(file.version),
+        None => {
+            let horizon = horizon(S3Action::ListBucketVersions)?;
+            !file.marker.as_ref().map_or(horizon.shows(file.version), |head| horizon.shows_deleted(head))
+        }
     })
+}
+
+/// Refuses a session with a policy that deletes what S3 does not list. Apply does that for all other policies, but sees no ticket.
+/// `version` is None for a purge.
+pub fn check_trash_delete(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    file: Target<'_>,
+    file_id: &[u8],
+    version: Option<u64>,
+) -> Result<(), DfsError> {
+    if !viewer.in_session {
+        return Ok(());
+    }
+    let is_kept = match (version.filter(|_| has_versions(file.bucket)), FileId::from_slice(file_id)) {
+        (None, _) => true,
+        (Some(version), Ok(id)) => system::version(kv, id, version)?.is_some_and(|row| row.expires_ms != 0),
+        (Some(_), Err(_)) => false,
+    };
+    if is_kept {
+        require(kv, viewer, AccessRequest::Trash(file, S3Action::DeleteObjectVersion))
+    } else {
+        Ok(())
+    }
 }
 
 /// Whether the principal may list the names that begin with this key, whatever the ticket or link was given for.
@@ -411,7 +459,7 @@ fn authorize_upload(
             authorize(kv, viewer, AccessRequest::Target(target, S3Action::PutObject))?
         }
         // The row of a committed upload has no key any more, and only says what the commit answered.
-        Some(bucket) if !bucket.has_access_row => {
+        Some(bucket) if !viewer.has_rules_in(bucket) => {
             let target = Target { goes_on: true, ..Target::of(bucket) };
             authorize(kv, viewer, AccessRequest::PermissionAt(target, Action::Write))?
         }

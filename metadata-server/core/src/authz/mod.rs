@@ -5,10 +5,11 @@
 //! 1. A principal that is disabled, and a credential that was revoked or has expired, may do nothing. [`Viewer::load`]
 //!    checks that, and there is no other way to get a [`Viewer`].
 //! 2. The role (`rights.rs`) and the restriction of the credential are upper bounds. So is an open import (`confinement.rs`).
-//! 3. What the policy of a bucket forbids, no caller may do.
+//! 3. What the policy of a bucket or an IAM policy of the caller denies, no caller may do. The policy of an S3 key must allow it.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
 //! 5. Others need a permission: their own, one of a group of theirs, or one of all users (`permissions.rs`), for the
-//!    bucket or for a folder that holds the key (`folders.rs`). Or an ACL or the policy lets them in (`rules.rs`).
+//!    bucket or for a folder that holds the key (`folders.rs`). Or an ACL or the policy lets them in (`rules.rs`), or an IAM
+//!    policy does (`iam.rs`). No policy lets anybody into the trash.
 //! 6. The request must be within the scope of the caller's ticket or link (`scope.rs`). A command does not carry the
 //!    ticket, so only the leader checks that one, and the session policy in it (`session_policy.rs`).
 //!
@@ -17,10 +18,12 @@
 
 pub(crate) mod begun_read;
 mod confinement;
+pub(crate) mod explain;
 pub(crate) mod feed;
 pub(crate) mod folders;
 pub(crate) mod given;
 mod horizon;
+pub mod iam;
 pub(crate) mod link_makers;
 pub(crate) mod lists;
 pub(crate) mod lookup;
@@ -36,13 +39,17 @@ mod session_policy;
 pub(crate) mod summary;
 mod tags;
 mod viewer;
+mod visibility;
 
 use dfs_proto::v1;
 pub use dfs_types::{Action, Actions};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
 pub use horizon::Horizon;
+pub use iam::AttachedPolicy;
+use iam::IamRequest;
 pub use lists::{is_asked_for as list_is_asked_for, is_looked_at, owner_of_file};
-use permissions::RequiredRight;
+pub use permissions::copies_tags;
+use permissions::{RequiredRight, Requirement};
 pub(crate) use permissions::{forbidden_by_policy, shared_buckets};
 pub use proof::Authorized;
 use rights::Operation;
@@ -72,22 +79,45 @@ pub const STRANGER_NAME: &str = "(anonymous)";
 pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -> Result<Decision, RowError> {
     let decision = match request {
         AccessRequest::Operation(operation) => permissions::operation(viewer, operation),
-        AccessRequest::SeeBucket(bucket) => permissions::see(kv, viewer, bucket)?,
+        AccessRequest::SeeBucket(bucket) => visibility::see(kv, viewer, bucket)?,
         AccessRequest::Bucket(bucket, action) | AccessRequest::Permission(bucket, action) => {
-            let called = permissions::of_bucket(action);
-            permissions::act(kv, viewer, &Target::of(bucket), RequiredRight::of(action, called), called)?
+            let required = Requirement::of(Target::of(bucket), action, permissions::of_bucket(action));
+            permissions::act(kv, viewer, required)?
         }
         AccessRequest::PermissionAt(target, action) => {
-            let called = permissions::of_bucket(action);
-            permissions::act(kv, viewer, &target, RequiredRight::of(action, called), called)?
+            permissions::act(kv, viewer, Requirement::of(target, action, permissions::of_bucket(action)))?
+        }
+        AccessRequest::Manage(target, name) => {
+            let required =
+                Requirement::of(Target::of(target.bucket), Action::Manage, Some(S3Action::PutBucketSettings));
+            permissions::act(
+                kv,
+                viewer,
+                Requirement { iam: Some(IamRequest::named(target, name)), ..required },
+            )?
         }
         AccessRequest::ChangeHistory(target, called) => {
-            permissions::act(kv, viewer, &target, RequiredRight::Action(Action::History), called)?
+            let needed = RequiredRight::Action(Action::History);
+            let in_trash = target.version.is_some_and(|version| version.expires_ms != 0);
+            let required =
+                Requirement { needed, in_trash, ..Requirement::of(target, Action::History, called) };
+            permissions::act(kv, viewer, required)?
+        }
+        AccessRequest::Trash(target, called) => {
+            let required = Requirement::of(target, Action::History, Some(called));
+            permissions::act(kv, viewer, Requirement { in_trash: true, ..required })?
         }
         AccessRequest::PurgeTrash(bucket) => permissions::purge_trash(kv, viewer, bucket)?,
         AccessRequest::Target(target, called) => match called.action() {
             Some(action) => {
-                permissions::act(kv, viewer, &target, RequiredRight::of(action, Some(called)), Some(called))?
+                let mut required = Requirement::of(target, action, Some(called));
+                // A list of versions is authorized as a plain list first, for which IAM demands nothing more.
+                if called == S3Action::ListBucket
+                    && viewer.ticket_action() == Some(S3Action::ListBucketVersions.as_str())
+                {
+                    required.iam = Some(IamRequest::of(target, S3Action::ListBucketVersions));
+                }
+                permissions::act(kv, viewer, required)?
             }
             None => permissions::setting(kv, viewer, &target, called)?,
         },
@@ -130,6 +160,12 @@ pub enum AccessRequest<'a> {
     /// Whether the caller has all of [`Action::History`], and not only [`Actions::VERSIONS`]. It qualifies a request in the same
     /// way. A policy can allow it too, by the name that is given.
     ChangeHistory(Target<'a>, Option<S3Action>),
+    /// Whether the caller manages the bucket, or has this action on the target from an IAM policy. It qualifies a request too. Bucket
+    /// policies never see the name, so a new one cannot widen their wildcards.
+    Manage(Target<'a>, &'static str),
+    /// Whether the caller may do this with what S3 does not list: deleted files, and versions that are only kept for a while. It
+    /// qualifies a request too. From feature level 12 on, no policy can allow it.
+    Trash(Target<'a>, S3Action),
     /// To purge all deleted files of the bucket, without a decision for each key.
     PurgeTrash(&'a v1::BucketRow),
     /// Something with a file, a list or a setting, by the name that policies have for it.

@@ -1,4 +1,4 @@
-//! What role, credential, permissions, ACLs and the policy say about a request. [`authorize`](super::authorize) has the order.
+//! What role, credential, permissions, ACLs and policies say about a request. [`authorize`](super::authorize) has the order.
 //!
 //! Apply stores the refusals of this file as results of commands, so their messages change only with a feature level.
 
@@ -9,6 +9,7 @@ use dfs_proto::v1::CredentialKind;
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
 use dfs_types::{Action, Actions, BucketId, DfsError, Step};
 
+use super::iam::{IamRequest, PolicySource};
 use super::rights::{self, Operation};
 use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied, folders};
 use crate::kv::KvRead;
@@ -48,47 +49,92 @@ pub(super) fn of_bucket(action: Action) -> Option<S3Action> {
 }
 
 /// What a caller may do in a bucket without the means of S3.
-fn usually_allowed(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Actions, RowError> {
+pub(super) fn usually_allowed(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+) -> Result<Actions, RowError> {
     let most = viewer.most(bucket);
     Ok(if viewer.acts_as(&bucket.owner) { most } else { most.and(permitted(kv, viewer, bucket)?) })
 }
 
-/// `called` is what policies and ACLs are asked about.
-pub(super) fn act(
-    kv: &dyn KvRead,
-    viewer: &Viewer,
-    target: &Target<'_>,
-    needed: RequiredRight,
-    called: Option<S3Action>,
-) -> Result<Decision, RowError> {
+/// What a request needs, in the terms of each source of rights.
+#[derive(Clone, Copy)]
+pub(super) struct Requirement<'a> {
+    pub target: Target<'a>,
+    pub needed: RequiredRight,
+    /// What the bucket's policy and ACLs are asked about.
+    pub called: Option<S3Action>,
+    /// What IAM policies are asked about.
+    pub iam: Option<IamRequest<'a>>,
+    /// It concerns what S3 does not list. Denies count there, and Allows do not.
+    pub in_trash: bool,
+}
+
+impl<'a> Requirement<'a> {
+    pub fn of(target: Target<'a>, action: Action, called: Option<S3Action>) -> Self {
+        let iam = called.map(|called| IamRequest::of(target, called));
+        Self { target, needed: RequiredRight::of(action, called), called, iam, in_trash: false }
+    }
+}
+
+pub(super) fn act(kv: &dyn KvRead, viewer: &Viewer, required: Requirement<'_>) -> Result<Decision, RowError> {
+    let Requirement { ref target, needed, called, iam, in_trash } = required;
     let bucket = target.bucket;
+    let most = viewer.most(bucket);
     let mut allowed = usually_allowed(kv, viewer, bucket)?;
+    let allowable = iam.filter(|_| !in_trash);
+    let by_iam = !needed.is_in(allowed)
+        && needed.is_in(most)
+        && allowable.is_some_and(|request| viewer.iam_allows(PolicySource::User, &request));
     let mut in_folder = Actions::NONE;
-    if !needed.is_in(allowed) && viewer.most(bucket) != Actions::NONE {
+    if !by_iam && !needed.is_in(allowed) && most != Actions::NONE {
         in_folder = folders::granted(kv, viewer, target)?;
-        allowed = allowed.or(viewer.most(bucket).and(in_folder));
+        allowed = allowed.or(most.and(in_folder));
     }
     let refused = || refusal(kv, viewer, bucket, needed, in_folder);
     let is_given =
         |called| viewer.given.as_ref().is_some_and(|given| given.allows(bucket, target.key, called));
     let is_published = called.is_some_and(is_given);
-    let mut is_allowed = needed.is_in(allowed) || is_published;
+    let mut is_allowed = by_iam || needed.is_in(allowed) || is_published;
     let mut is_known = allowed.or(in_folder) != Actions::NONE || is_published;
-    if let (Some(rules), Some(called)) = (Rules::of(kv, bucket)?, called) {
-        let most = viewer.most(bucket);
-        is_allowed = is_allowed || (needed.is_in(most) && rules_allow(kv, &rules, viewer, target, called)?);
-        is_known |= most != Actions::NONE && rules.mention(viewer);
-        if is_allowed && rules.deny(viewer, target, called) {
-            return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, called))));
+    let rules = Rules::of(kv, bucket)?.zip(called);
+    if let Some((rules, called)) = &rules {
+        if !is_allowed && needed.is_in(most) && !(in_trash && features::level(kv)? >= RELEASE_0_12) {
+            is_allowed = rules_allow(kv, rules, viewer, target, *called)?;
         }
-        if !is_allowed && is_known {
-            return Ok(Decision::Deny(rules.explain(viewer, refused()?)));
+        is_known |= most != Actions::NONE && rules.mention(viewer);
+        if is_allowed && rules.deny(viewer, target, *called) {
+            return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, *called))));
         }
     }
-    Ok(match (is_allowed, is_known) {
-        (true, _) => Decision::ALLOW,
-        (false, true) => Decision::Deny(refused()?),
-        (false, false) => folders::outside(kv, viewer, bucket)?,
+    if is_allowed {
+        if in_trash && viewer.in_session {
+            let message = "a session policy reaches only the versions that S3 lists";
+            return Ok(Decision::Deny(denied(message).with_reason("outside_session_policy")));
+        }
+        let denial = match (iam, needed) {
+            (Some(request), _) => in_trash.then(|| viewer.iam_denial(&request)).flatten(),
+            // The whole history has no name, but a Deny of a part of it still counts.
+            (None, RequiredRight::Versions) => {
+                viewer.iam_denial(&IamRequest::of(*target, S3Action::ListBucketVersions))
+            }
+            (None, RequiredRight::Action(_)) => {
+                viewer.iam_denial_for_some_key(bucket, S3Action::DeleteObjectVersion)
+            }
+        };
+        return Ok(denial
+            .or_else(|| viewer.iam_refusal(allowable.as_ref()))
+            .map_or(Decision::ALLOW, Decision::Deny));
+    }
+    if most != Actions::NONE && viewer.iam_names(PolicySource::User, bucket, None) {
+        let request = allowable.filter(|_| needed.is_in(most));
+        return Ok(Decision::Deny(request.map_or_else(refused, |request| Ok(viewer.not_allowed(&request)))?));
+    }
+    Ok(match (is_known, rules) {
+        (true, Some((rules, _))) => Decision::Deny(rules.explain(viewer, refused()?)),
+        (true, None) => Decision::Deny(refused()?),
+        (false, _) => folders::outside(kv, viewer, bucket)?,
     })
 }
 
@@ -104,7 +150,8 @@ fn rules_allow(
     if rules.allow(viewer, target, called) {
         return Ok(true);
     }
-    if !rules.allow_writer(viewer, target, called) {
+    // A managed user owns nothing, not even what it wrote before it was managed.
+    if viewer.is_managed() || !rules.allow_writer(viewer, target, called) {
         return Ok(false);
     }
     if features::level(kv)? < RELEASE_0_12 {
@@ -114,10 +161,11 @@ fn rules_allow(
     let Some(writer) = Viewer::of_principal(kv, viewer.id())? else { return Ok(false) };
     let writer = writer.with_facts(viewer.facts().clone());
     let key = Target { goes_on: true, ..Target::file(target.bucket, target.key) };
-    Ok(act(kv, &writer, &key, RequiredRight::Action(Action::Write), Some(S3Action::PutObject))?.is_allowed())
+    Ok(act(kv, &writer, Requirement::of(key, Action::Write, Some(S3Action::PutObject)))?.is_allowed())
 }
 
-/// Only the caller's actions in the whole bucket allow this. What a policy allows or forbids depends on the key.
+/// Only the caller's actions in the whole bucket allow this, because what a policy allows or forbids depends on the key. An IAM policy
+/// that allows deleting the bucket allows this too: S3 does not show the trash, so it must not be in the way.
 pub(super) fn purge_trash(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -127,37 +175,12 @@ pub(super) fn purge_trash(
     if Rules::of(kv, bucket)?.is_some_and(|rules| rules.deny_some_key(viewer, bucket, called)) {
         return Ok(Decision::Deny(forbidden(bucket, called)));
     }
-    act(kv, viewer, &Target::of(bucket), RequiredRight::Action(Action::History), None)
-}
-
-/// Whether the caller may know that a bucket exists. All who may do anything in it may know that.
-pub(super) fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Decision, RowError> {
-    let mut allowed = usually_allowed(kv, viewer, bucket)?;
-    if allowed == Actions::NONE {
-        allowed = viewer.most(bucket).and(folders::granted_anywhere(kv, viewer, bucket)?);
+    if let Some(denial) = viewer.iam_denial_for_some_key(bucket, called) {
+        return Ok(Decision::Deny(denial));
     }
-    let Some(rules) = Rules::of(kv, bucket)? else {
-        return Ok(if allowed == Actions::NONE { Decision::Hidden } else { Decision::ALLOW });
-    };
-    let (most, target) = (viewer.most(bucket), Target::of(bucket));
-    // These settings are in the bucket's row, so to read one is to see the bucket.
-    let mut settings = S3Action::ALL.iter().copied().filter(|action| action.comes_with_listing());
-    if let Some(called) = settings.find(|action| viewer.ticket_names(&bucket.name, action.as_str())) {
-        if rules.deny(viewer, &target, called) {
-            return Ok(Decision::Deny(forbidden(bucket, called)));
-        }
-        if most.has(Action::List) && rules.allow(viewer, &target, called) {
-            return Ok(Decision::ALLOW);
-        }
-    }
-    let may = |action: Action| {
-        let Some(called) = of_bucket(action) else { return allowed.sees_versions() };
-        let is_allowed = allowed.has(action) || (most.has(action) && rules.allow(viewer, &target, called));
-        // Those who manage a bucket see it whatever the policy forbids. Otherwise they could not change the policy.
-        is_allowed && (action == Action::Manage || !rules.deny(viewer, &target, called))
-    };
-    let all = [Action::Read, Action::List, Action::Write, Action::Delete, Action::History, Action::Manage];
-    Ok(if all.into_iter().any(may) { Decision::ALLOW } else { Decision::Hidden })
+    let (target, needed) = (Target::of(bucket), RequiredRight::Action(Action::History));
+    let iam = Some(IamRequest::of(target, S3Action::DeleteBucket));
+    act(kv, viewer, Requirement { target, needed, called: None, iam, in_trash: false })
 }
 
 /// Settings such as access lists. Those who manage a bucket may look at them and change them.
@@ -171,14 +194,17 @@ pub(super) fn setting(
     // A ticket names each setting for which it is good.
     let most = viewer.without_ticket(bucket);
     let allowed = if viewer.acts_as(&bucket.owner) { most } else { most.and(permitted(kv, viewer, bucket)?) };
-    let mut is_allowed = allowed.has(Action::Manage);
+    let needed = if called.reads() { Action::Read } else { Action::Write };
+    let request = IamRequest::of(*target, called);
+    let bound = if called.is_for_managers() { Action::Manage } else { needed };
+    let mut is_allowed =
+        allowed.has(Action::Manage) || (most.has(bound) && viewer.iam_allows(PolicySource::User, &request));
     let mut is_known =
         allowed != Actions::NONE || most.and(folders::granted(kv, viewer, target)?) != Actions::NONE;
     match Rules::of(kv, bucket)? {
         // Nobody has set an access list, so the lists only name the owner. Everybody who knows the bucket may see that.
         None => is_allowed |= matches!(called, S3Action::GetBucketAcl | S3Action::GetObjectAcl) && is_known,
         Some(rules) => {
-            let needed = if called.reads() { Action::Read } else { Action::Write };
             is_allowed = is_allowed || (most.has(needed) && rules_allow(kv, &rules, viewer, target, called)?);
             is_known |= most != Actions::NONE && rules.mention(viewer);
             let repairs = called.is_about_policy() && viewer.acts_as(&bucket.owner);
@@ -186,6 +212,12 @@ pub(super) fn setting(
                 return Ok(Decision::Deny(rules.explain(viewer, forbidden(bucket, called))));
             }
         }
+    }
+    if is_allowed && let Some(refusal) = viewer.iam_refusal(Some(&request)) {
+        return Ok(Decision::Deny(refusal));
+    }
+    if !is_allowed && most.has(bound) && viewer.iam_names(PolicySource::User, bucket, None) {
+        return Ok(Decision::Deny(viewer.not_allowed(&request)));
     }
     if is_allowed && !viewer.covers_setting(target, called) {
         let message = format!("the ticket was not given for {}", called.as_str());
@@ -200,7 +232,19 @@ pub(super) fn setting(
     })
 }
 
-/// The refusal, if the policy of a bucket forbids this. Whether anything allows it is not asked here.
+/// Whether a copy of this version may have its tags, although the caller may not be allowed to read them. IAM policies seldom name tags
+/// beside reading, so there only a Deny keeps the tags from going along.
+pub fn copies_tags(kv: &dyn KvRead, viewer: &Viewer, version: Target<'_>) -> Result<bool, RowError> {
+    let called = S3Action::GetObjectTagging;
+    if !viewer.has_policies() || forbidden_by_policy(kv, viewer, &version, called)?.is_some() {
+        return Ok(false);
+    }
+    let required = Requirement::of(version, Action::Read, Some(called));
+    Ok(viewer.iam_allows(PolicySource::User, &IamRequest::of(version, S3Action::GetObject))
+        || act(kv, &viewer.without_key_policy(), required)?.is_allowed())
+}
+
+/// The refusal, if the bucket's policy or an IAM policy denies this. Whether anything allows it is not asked here.
 pub(crate) fn forbidden_by_policy(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -208,10 +252,11 @@ pub(crate) fn forbidden_by_policy(
     called: S3Action,
 ) -> Result<Option<DfsError>, RowError> {
     let rules = Rules::of(kv, target.bucket)?.filter(|rules| rules.deny(viewer, target, called));
-    Ok(rules.map(|rules| rules.explain(viewer, forbidden(target.bucket, called))))
+    let of_bucket = rules.map(|rules| rules.explain(viewer, forbidden(target.bucket, called)));
+    Ok(of_bucket.or_else(|| viewer.iam_denial(&IamRequest::of(*target, called))))
 }
 
-fn forbidden(bucket: &v1::BucketRow, called: S3Action) -> DfsError {
+pub(super) fn forbidden(bucket: &v1::BucketRow, called: S3Action) -> DfsError {
     let message = format!("the policy of bucket {:?} forbids {}", bucket.name, called.as_str());
     denied(message)
 }

@@ -132,10 +132,11 @@ pub fn substituted<'t>(text: &'t str, value_of: impl Fn(&str) -> Option<String>)
 }
 
 /// Anonymous callers have no name and no id.
-fn variable(viewer: &Viewer, name: &str) -> Option<String> {
+pub(super) fn variable(viewer: &Viewer, name: &str) -> Option<String> {
     let user = (!viewer.is_stranger()).then(|| viewer.row())?;
     match name.to_ascii_lowercase().as_str() {
-        USER_NAME => Some(user.name.clone()),
+        USER_NAME if user.aws_username.is_empty() => Some(user.name.clone()),
+        USER_NAME => Some(user.aws_username.clone()),
         USER_ID => Some(hex(&user.principal_id)),
         _ => None,
     }
@@ -171,7 +172,7 @@ pub(super) fn holds_for_some_key(
     let target = Target::of(bucket);
     statement.principals.iter().any(|id| viewer.is_meant_by(id))
         && names(&statement.actions, called)
-        && statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, &target, called))
+        && meets_conditions(statement, viewer, &target, called)
 }
 
 /// Whether a statement names the resource, and its conditions are met.
@@ -183,7 +184,27 @@ pub(super) fn applies(
     called: S3Action,
 ) -> bool {
     any_matches(&statement.resources, viewer, resource, fits)
-        && statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, target, called))
+        && meets_conditions(statement, viewer, target, called)
+}
+
+/// Whether one of the statement's resources passes the test, with the viewer's values for its variables.
+pub(super) fn any_resource(
+    statement: &v1::PolicyStatement,
+    viewer: &Viewer,
+    test: impl Fn(&str) -> bool,
+) -> bool {
+    let mut patterns =
+        statement.resources.iter().filter_map(|text| substituted(text, |name| variable(viewer, name)));
+    patterns.any(|pattern| test(&pattern))
+}
+
+pub(super) fn meets_conditions(
+    statement: &v1::PolicyStatement,
+    viewer: &Viewer,
+    target: &Target<'_>,
+    called: S3Action,
+) -> bool {
+    statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, target, called))
 }
 
 /// Whether a statement allows something to everybody, wherever they are.

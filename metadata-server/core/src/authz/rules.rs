@@ -77,6 +77,19 @@ impl Rules {
         self.0.everyone != 0 || listed.chain(allowed).any(|id| viewer.is_meant_by(id))
     }
 
+    /// Whether the policy or the ACL names the viewer, and not a group of S3, as one who may write.
+    pub(super) fn name_writer(&self, viewer: &Viewer) -> bool {
+        let is_viewer = |id: &[u8]| id == viewer.id().as_bytes();
+        let mut listed = self.0.list.iter().flat_map(|list| &list.grants).filter(|_| self.has_lists());
+        let mut allowing = self.statements().filter(|one| !one.denies);
+        listed.any(|grant| {
+            is_viewer(&grant.grantee) && [ListedRight::Write, ListedRight::All].contains(&grant.right())
+        }) || allowing.any(|one| {
+            one.principals.iter().any(|id| is_viewer(id))
+                && policies::names(&one.actions, S3Action::PutObject)
+        })
+    }
+
     /// Whether one of these groups, such as everybody, can do something with the whole bucket.
     pub fn open_to(&self, many: &[PrincipalId]) -> bool {
         let is_one = |grant: &v1::ListedGrant| many.iter().any(|id| grant.grantee.as_ref() == id.as_bytes());
@@ -99,7 +112,7 @@ impl Rules {
     }
 
     /// The setting `RestrictPublicBuckets` of S3: a policy that allows something to everybody then allows nothing at all.
-    fn is_restricted(&self) -> bool {
+    pub(super) fn is_restricted(&self) -> bool {
         self.block().restrict_bucket && self.is_policy_public()
     }
 

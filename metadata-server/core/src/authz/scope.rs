@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::{Action, Actions, DfsError, FileId};
 
 use super::lookup::Listing;
-use super::{AccessRequest, Authorized, S3Action, Target, Viewer, denied};
+use super::{AccessRequest, Authorized, S3Action, Target, Viewer, denied, iam};
 
 /// The setting in a ticket for a list with metadata.
 pub const LISTED_METADATA: &str = "metadata";
@@ -34,6 +34,24 @@ impl TicketScope {
             place.session = Some(v1::SessionBound { actions, policy: Some(policy.clone()) });
         }
         self
+    }
+
+    /// The same for a request that a session policy has allowed.
+    pub fn narrowed(mut self) -> Self {
+        Arc::make_mut(&mut self.0).places.iter_mut().for_each(|place| place.narrowed = true);
+        self
+    }
+
+    /// The same with the name that IAM has for the request.
+    pub fn with_iam_action(mut self, action: &str) -> Self {
+        if let Some(place) = Arc::make_mut(&mut self.0).places.first_mut() {
+            action.clone_into(&mut place.iam_action);
+        }
+        self
+    }
+
+    pub(super) fn is_narrowed(&self) -> bool {
+        self.0.places.iter().any(|place| place.narrowed)
     }
 
     pub(super) fn session_policy(&self) -> Option<&v1::SessionPolicy> {
@@ -70,6 +88,7 @@ pub enum BucketChange {
     Create,
     Delete,
     Cors,
+    Encryption,
     Lifecycle,
     Notification,
     ObjectLock,
@@ -78,6 +97,25 @@ pub enum BucketChange {
     Website,
     /// A setting that S3 does not have.
     Native,
+}
+
+impl BucketChange {
+    /// What IAM policies call it.
+    pub fn iam_action(self) -> &'static str {
+        match self {
+            Self::Create => iam::CREATE_BUCKET,
+            Self::Delete => "s3:DeleteBucket",
+            Self::Cors => "s3:PutBucketCORS",
+            Self::Encryption => "s3:PutEncryptionConfiguration",
+            Self::Lifecycle => "s3:PutLifecycleConfiguration",
+            Self::Notification => "s3:PutBucketNotification",
+            Self::ObjectLock => "s3:PutBucketObjectLockConfiguration",
+            Self::Tagging => "s3:PutBucketTagging",
+            Self::Versioning => "s3:PutBucketVersioning",
+            Self::Website => "s3:PutBucketWebsite",
+            Self::Native => iam::UNNAMED_SETTING,
+        }
+    }
 }
 
 /// Why the request is outside the scope of the caller's ticket or link. None: it is inside, or the caller has neither.
@@ -99,7 +137,9 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<&'s
         | AccessRequest::SeeBucket(_)
         | AccessRequest::Permission(..)
         | AccessRequest::PermissionAt(..)
+        | AccessRequest::Manage(..)
         | AccessRequest::ChangeHistory(..)
+        | AccessRequest::Trash(..)
         | AccessRequest::Publication(..) => None,
         AccessRequest::Bucket(bucket, action) => key(&bucket.name, "", action),
         AccessRequest::PurgeTrash(bucket) => key(&bucket.name, "", Action::History),
@@ -123,6 +163,7 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<&'s
                 BucketChange::Create => change(bucket, "create"),
                 BucketChange::Delete => change(bucket, "delete"),
                 BucketChange::Cors => change(bucket, "cors"),
+                BucketChange::Encryption => change(bucket, "encryption"),
                 BucketChange::Lifecycle => change(bucket, "lifecycle"),
                 BucketChange::Notification => change(bucket, "notification"),
                 BucketChange::ObjectLock => change(bucket, "object-lock"),
@@ -198,9 +239,28 @@ impl Viewer {
         self.has_ticket() && self.ticket_allows(|place| place.bucket == bucket && place.setting == setting)
     }
 
-    /// Whether the caller has a ticket that was given for making a bucket.
+    /// See `iam_action` of [`v1::ScopePlace`].
+    pub(super) fn ticket_action(&self) -> Option<&str> {
+        let place = self.scope.as_ref()?.0.places.first()?;
+        Some(place.iam_action.as_str()).filter(|action| !action.is_empty())
+    }
+
+    /// Whether only a policy narrows the credential. The policy then says whether it creates buckets.
+    fn has_only_key_policy(&self) -> bool {
+        self.restriction.as_ref().is_some_and(|only| {
+            only.iam_policy.is_some()
+                && only.actions == 0
+                && only.buckets.is_empty()
+                && only.key_prefix.is_empty()
+        })
+    }
+
+    /// Whether the caller may ask for a new bucket although it is restricted. Apply sees no ticket.
     pub(super) fn may_make_buckets(&self) -> bool {
-        self.restriction.is_none()
+        if self.has_only_key_policy() && !self.has_ticket() {
+            return true;
+        }
+        (self.restriction.is_none() || self.has_only_key_policy())
             && self.has_ticket()
             && self.ticket_allows(|place| place.key.is_empty() && has(place, Action::Manage))
     }

@@ -7,7 +7,7 @@
 use dfs_proto::v1;
 use dfs_types::DfsError;
 
-use super::{AccessRequest, S3Action, ScopeRequest, Target, Viewer, denied, policies};
+use super::{AccessRequest, S3Action, ScopeRequest, Target, Viewer, denied, iam, policies};
 
 /// The actions on a bucket that have an `s3:prefix`.
 const LISTINGS: [&str; 4] = [
@@ -28,7 +28,7 @@ pub struct SessionRequest<'a> {
     pub goes_on: bool,
 }
 
-/// None if a statement allows the request and none denies it.
+/// None if a statement allows the request and none denies it. A Deny of an action also denies its version form.
 pub fn session_refusal(
     policy: &v1::SessionPolicy,
     viewer: &Viewer,
@@ -44,8 +44,7 @@ pub fn session_refusal(
     let name = action.to_ascii_lowercase();
     let any = |denies: bool| {
         policy.statements.iter().filter(|statement| statement.denies == denies).any(|statement| {
-            statement.actions.iter().any(|pattern| policies::fits(pattern, &name))
-                && policies::applies(statement, viewer, &resource, &target, called)
+            iam::names(statement, &name) && policies::applies(statement, viewer, &resource, &target, called)
         })
     };
     let verdict = match (any(true), any(false)) {
@@ -95,7 +94,8 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<Dfs
 
 /// Errs on the side of false: one statement without conditions must cover the whole bucket, and none may deny the action anywhere.
 fn allows_for_every_key(policy: &v1::SessionPolicy, bucket: &str, called: S3Action) -> bool {
-    let naming = || policy.statements.iter().filter(|statement| policies::names(&statement.actions, called));
+    let name = called.as_str().to_ascii_lowercase();
+    let naming = || policy.statements.iter().filter(|statement| iam::names(statement, &name));
     let covers = |pattern: &String| pattern.ends_with('*') && policies::fits(pattern, &format!("{bucket}/"));
     naming().all(|statement| !statement.denies)
         && naming().any(|statement| statement.conditions.is_empty() && statement.resources.iter().any(covers))

@@ -31,7 +31,10 @@ pub fn rights_in(
         delete: may(Operation::Delete, here(S3Action::DeleteObject))?,
         versions: may(Operation::ListVersions, here(S3Action::ListBucketVersions))?,
         // Offered with a list of deleted files, and `PurgeDeleted` needs this level.
-        purge: level >= RELEASE_0_10 && may(Operation::Delete, here(S3Action::DeleteObjectVersion))?,
+        purge: level >= RELEASE_0_10
+            && may(Operation::Delete, here(S3Action::DeleteObjectVersion))?
+            && ask(AccessRequest::Trash(Target::file(bucket, prefix), S3Action::DeleteObjectVersion))?
+                .is_allowed(),
         share: manage && (prefix.is_empty() || level >= RELEASE_0_10),
         link: may(Operation::CreateLink, here(S3Action::GetObject))?
             && link_makers::includes(makers, ask, viewer.acts_as(&bucket.owner), bucket, prefix)?,

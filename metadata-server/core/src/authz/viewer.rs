@@ -11,6 +11,7 @@ use dfs_proto::v1::CredentialKind;
 use dfs_types::{Action, Actions, CredentialId, DfsError, ErrorCode, PrincipalId, Step};
 
 use super::given::Given;
+use super::iam::{self, AttachedPolicy};
 use super::tags::TagReader;
 use super::{ALL_USERS, EVERYONE, STRANGER_NAME, TicketScope};
 use crate::kv::KvRead;
@@ -33,12 +34,17 @@ pub struct Viewer {
     pub(super) scope: Option<TicketScope>,
     /// From the ticket. It still counts where the scope does not.
     pub(super) session_policy: Option<Arc<v1::SessionPolicy>>,
+    /// The ticket was given under a session policy, whether or not it carries that.
+    pub(super) in_session: bool,
     facts: v1::RequestFacts,
     pub(super) tags: TagReader,
     /// The credential is a share link, or what was published.
     pub(super) given: Option<Given>,
     /// False only to find out what the caller may do without them.
     pub(super) has_bound_grants: bool,
+    pub(super) policies: Arc<[AttachedPolicy]>,
+    /// True only to find out whether nothing but a Deny of these is in the way.
+    pub(super) ignores_denies: bool,
 }
 
 impl Viewer {
@@ -79,7 +85,9 @@ impl Viewer {
                 return match Given::load_also_lapsed(kv, id, credential)?
                     .filter(|_| !principal.disabled && !is_paused)
                 {
-                    given @ Some(_) => Ok(Self { given, ..Self::new(principal, id, credential) }),
+                    given @ Some(_) => {
+                        Ok(Self { given, ..Self::with_policies(kv, principal, id, credential)? })
+                    }
                     None => gone("this credential was revoked"),
                 };
             };
@@ -104,7 +112,16 @@ impl Viewer {
             let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("keys_paused");
             return Err(error.with_remedy(remedy, [Step::new("log_in", &[])]));
         }
-        Ok(Self { kind, restriction, ..Self::new(principal, id, credential) })
+        Ok(Self { kind, restriction, ..Self::with_policies(kv, principal, id, credential)? })
+    }
+
+    fn with_policies(
+        kv: &dyn KvRead,
+        principal: v1::PrincipalRow,
+        id: PrincipalId,
+        credential: CredentialId,
+    ) -> Result<Self, RowError> {
+        Ok(Self { policies: iam::attached(kv, &principal)?, ..Self::new(principal, id, credential) })
     }
 
     fn new(principal: v1::PrincipalRow, id: PrincipalId, credential: CredentialId) -> Self {
@@ -116,17 +133,27 @@ impl Viewer {
             restriction: None,
             scope: None,
             session_policy: None,
+            in_session: false,
             facts: v1::RequestFacts::default(),
             tags: TagReader::default(),
             given: None,
             has_bound_grants: true,
+            policies: Arc::default(),
+            ignores_denies: false,
         }
     }
 
     /// The same caller and request in a newer state. Errors: as [`load`](Self::load).
     pub fn reloaded(&self, kv: &dyn KvRead) -> Result<Self, DfsError> {
-        let Self { scope, session_policy, facts, tags, .. } = self.clone();
-        Ok(Self { scope, session_policy, facts, tags, ..Self::load(kv, self.id, self.credential)? })
+        let Self { scope, session_policy, in_session, facts, tags, .. } = self.clone();
+        Ok(Self {
+            scope,
+            session_policy,
+            in_session,
+            facts,
+            tags,
+            ..Self::load(kv, self.id, self.credential)?
+        })
     }
 
     /// A user for whom the cluster does something that was ordered earlier. None: the user is removed or disabled.
@@ -137,7 +164,7 @@ impl Viewer {
     /// What a user could do with any credential, and if enabled. None: the user is removed.
     pub(super) fn of_principal(kv: &dyn KvRead, id: PrincipalId) -> Result<Option<Self>, RowError> {
         let principal = rows::get::<Principals>(kv, &id)?.filter(|row| !row.removed);
-        Ok(principal.map(|principal| Self::new(principal, id, CredentialId::default())))
+        principal.map(|principal| Self::with_policies(kv, principal, id, CredentialId::default())).transpose()
     }
 
     /// Another user, any member of a group, or the public, calling from this address. None: no such caller is let in.
@@ -156,9 +183,10 @@ impl Viewer {
                 stranger => stranger?,
             },
             ALL_USERS => Some(member()),
-            _ => {
-                Self::of_principal(kv, id)?.map(|other| if other.principal.group { member() } else { other })
-            }
+            _ => Self::of_principal(kv, id)?.map(|other| match other.principal.group {
+                true => Self { policies: other.policies, ..member() },
+                false => other,
+            }),
         };
         let facts = v1::RequestFacts { address: address.to_vec().into(), ..Default::default() };
         Ok(other.map(|other| other.with_facts(facts)))
@@ -211,7 +239,8 @@ impl Viewer {
     /// The same caller with a ticket, which is good for no more than `scope`.
     pub fn within(self, scope: impl Into<TicketScope>) -> Self {
         let scope: TicketScope = scope.into();
-        Self { session_policy: scope.session_policy().cloned().map(Arc::new), scope: Some(scope), ..self }
+        let session_policy = scope.session_policy().cloned().map(Arc::new);
+        Self { session_policy, in_session: scope.is_narrowed(), scope: Some(scope), ..self }
     }
 
     /// The same caller, whatever the ticket was given for.
@@ -221,6 +250,15 @@ impl Viewer {
 
     pub(super) fn without_bound_grants(&self) -> Self {
         Self { has_bound_grants: false, ..self.clone() }
+    }
+
+    pub(super) fn without_key_policy(&self) -> Self {
+        let restriction = self.restriction.clone().map(|only| v1::Restriction { iam_policy: None, ..only });
+        Self { restriction, ..self.clone() }
+    }
+
+    pub(super) fn without_denies(&self) -> Self {
+        Self { ignores_denies: true, ..self.clone() }
     }
 
     /// The same caller in a read that has begun, for which a lapsed link is still good.

@@ -236,6 +236,7 @@ fn a_restricted_key_does_what_it_is_for() {
     let other = world.ok(ann, bucket("other", 3, 0)).created_id;
     let key = fresh();
     let only = v1::Restriction {
+        iam_policy: None,
         key_prefix: String::new(),
         actions: Actions::READ.bits() | Action::Write as u32,
         buckets: vec![photos.clone()],
@@ -412,7 +413,10 @@ fn a_ticket_limits_lists_changes_and_locks() {
 
     let lists = of_each(&|viewer| query::listing(kv, viewer, "photos", "a", Action::List).is_ok());
     assert_eq!(lists, [false, true, true]);
-    assert_eq!(of_each(&|viewer| query::managed_bucket(kv, viewer, "photos").is_ok()), [false, true, true]);
+    assert_eq!(
+        of_each(&|viewer| query::managed_bucket(kv, viewer, "photos", "s3:GetBucketCORS").is_ok()),
+        [false, true, true]
+    );
     let changes =
         |change| of_each(&|viewer| query::bucket_to_change(kv, viewer, "photos", &[change]).is_ok());
     assert_eq!(changes(BucketChange::Cors), [false, true, true]);

@@ -115,6 +115,12 @@ pub(super) fn if_only_a_marker(proposal: &Proposal<'_>, c: &v1::DeleteFile) -> A
         && head(proposal.kv, bucket, &c.key)?.is_none_or(|head| head.deleted))
 }
 
+pub(super) fn if_longer_policy(proposal: &Proposal<'_>, c: &v1::PutIamPolicy) -> AddsData {
+    let Some(stored) = crate::query::iam_policy(proposal.kv, &c.name)? else { return Ok(true) };
+    Ok(bytes(c.content.as_slice()) > bytes(stored.content.as_slice())
+        || bytes(c.reach.as_slice()) > bytes(stored.reach.as_slice()))
+}
+
 pub(super) fn if_joining(_: &Proposal<'_>, c: &v1::SetMembership) -> AddsData {
     Ok(c.member)
 }

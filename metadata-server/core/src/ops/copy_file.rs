@@ -102,7 +102,7 @@ fn may_read(
     file: &v1::FileRow,
     version: u64,
 ) -> Result<bool, Fault> {
-    let row = match home.has_access_row || home.has_bound_shares {
+    let row = match ctx.has_rules_in(home) || home.has_bound_shares {
         true => ctx.get::<Versions>(&(file_id, Newest(version)))?,
         false => None,
     };

@@ -158,6 +158,21 @@ impl<'a> Ctx<'a> {
         Ok(self.authorize(AccessRequest::Permission(bucket, action))?.is_allowed())
     }
 
+    /// Whether the caller manages the bucket, or has this action on the target from an IAM policy.
+    pub fn manages_as(&self, target: Target<'_>, called: S3Action) -> Result<bool, RowError> {
+        Ok(self.authorize(AccessRequest::Manage(target, called.as_str()))?.is_allowed())
+    }
+
+    /// None: the cluster itself.
+    pub fn viewer(&self) -> Option<&Viewer> {
+        self.viewer.as_ref()
+    }
+
+    /// See [`Viewer::has_rules_in`].
+    pub fn has_rules_in(&self, bucket: &v1::BucketRow) -> bool {
+        self.viewer.as_ref().map_or(bucket.has_access_row, |viewer| viewer.has_rules_in(bucket))
+    }
+
     /// Decides a request about a bucket. The cluster itself does nothing there as a user does.
     pub fn authorize(&self, request: AccessRequest<'_>) -> Result<Decision, RowError> {
         match &self.viewer {
@@ -172,7 +187,7 @@ impl<'a> Ctx<'a> {
         viewer.map_or(Ok(Horizon::default()), |viewer| Horizon::of(&self.tx, viewer, target, called))
     }
 
-    /// Refused if the policy of the bucket forbids this, whatever else allows it.
+    /// Refused if a policy denies this, whatever else allows it.
     pub fn must_not_be_forbidden(&self, target: Target<'_>, called: S3Action) -> Result<(), Fault> {
         let refusal = match &self.viewer {
             Some(viewer) => forbidden_by_policy(&self.tx, viewer, &target, called)?,

@@ -5,7 +5,7 @@ use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode, FileId, NULL_VERSION};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::authz::{S3Action, Target};
+use crate::authz::{AccessRequest, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::files::Files;
@@ -41,6 +41,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
     let for_good = c.purge || one.is_some();
     let called = if for_good { S3Action::DeleteObjectVersion } else { S3Action::DeleteObject };
     let (bucket_id, bucket) = buckets::for_key(ctx, &c.bucket_id, &c.key, called)?;
+    if c.purge || (for_good && !versioning::has_versions(&bucket)) {
+        must_reach_trash(ctx, &bucket, &c.key)?;
+    }
     // With S3, somebody can also delete a name that has no file, and it gets a delete marker. Each of these is a version, and
     // strangers could make any number of them.
     let marks_all = c.mark_missing && !for_good && versioning::has_versions(&bucket) && !ctx.is_stranger();
@@ -110,6 +113,15 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DeleteFile) -> OpResult {
     })
 }
 
+/// What a policy allows reaches only the versions that S3 lists.
+fn must_reach_trash(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<(), Fault> {
+    let request = AccessRequest::Trash(Target::file(bucket, key), S3Action::DeleteObjectVersion);
+    if ctx.has_rules_in(bucket) && !buckets::allows(ctx, request)? {
+        return refuse(ErrorCode::NotFound, "there is no such file or version");
+    }
+    Ok(())
+}
+
 /// To `if_version`, all delete markers are 0. This tells them apart.
 fn check_marker(ctx: &Ctx<'_>, head: Option<&v1::HeadRow>, marker: Option<u64>) -> Result<(), Fault> {
     let Some(marker) = marker else { return Ok(()) };
@@ -177,6 +189,9 @@ fn drop_one(
     let Some(row) = ctx.get::<Versions>(&(file_id, Newest(version)))? else {
         return refuse(ErrorCode::NotFound, "the file has no such version");
     };
+    if row.expires_ms != 0 {
+        must_reach_trash(ctx, bucket, &c.key)?;
+    }
     locks::release(ctx, Target::file(bucket, &c.key), (file_id, version), &row, c.bypass_retention)?;
     if has_versions {
         versioning::drop_one(ctx, bucket_id, &c.key, head, version)?;

@@ -12,6 +12,7 @@ mod allow_node;
 mod append_page;
 mod apply_claims;
 mod approve_join;
+mod attach_iam_policy;
 mod begin_deferred;
 mod begin_recovery;
 mod begin_session;
@@ -32,6 +33,7 @@ mod drop_bucket;
 #[cfg(test)]
 mod drop_bucket_tests;
 mod drop_forms;
+mod drop_iam_policy;
 mod drop_join_token;
 mod drop_lease;
 mod drop_node;
@@ -68,6 +70,7 @@ mod purge_versions;
 mod put_bucket;
 mod put_credential;
 mod put_group;
+mod put_iam_policy;
 mod put_inline;
 mod put_invitation;
 mod put_issuer;
@@ -93,6 +96,7 @@ mod rename_file;
 mod rename_prefix;
 mod renew_session;
 mod replace_node;
+mod replace_s3_key;
 mod revoke_certificate;
 mod revoke_credential;
 mod rewrap_keys;
@@ -113,6 +117,7 @@ mod set_link;
 mod set_link_policy;
 mod set_lock;
 mod set_maintenance;
+mod set_managed_user;
 mod set_membership;
 mod set_node_state;
 mod set_notifications;
@@ -165,6 +170,8 @@ mod folder_grant_tests;
 mod folder_link_tests;
 #[cfg(test)]
 mod folder_move_tests;
+#[cfg(test)]
+mod iam_tests;
 #[cfg(test)]
 mod invitation_tests;
 #[cfg(test)]
@@ -400,6 +407,11 @@ operations! {
   }
   level 12 {
     IndexNames => index_names: always,
+    PutIamPolicy => put_iam_policy: if_longer_policy,
+    DropIamPolicy => drop_iam_policy: never,
+    AttachIamPolicy => attach_iam_policy: never,
+    SetManagedUser => set_managed_user: never,
+    ReplaceS3Key => replace_s3_key: never,
   }
 }
 

@@ -1,15 +1,18 @@
-//! PutBucket: makes a bucket that belongs to the caller. A client of S3 can say at once who else may use it.
+//! PutBucket: makes a bucket that belongs to the caller. A client of S3 can say at once who else may use it. The bucket of a managed
+//! user belongs to the owner of the policy that allows it.
 
 use dfs_proto::v1;
-use dfs_types::limits::MAX_KEEP_MS;
+use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_KEEP_MS};
 use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, OpResult, refuse};
+use crate::authz::BucketChange;
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
+use crate::rows::principals::Principals;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::{access_lists, default_copies, features, feed, locks, usage, versioning};
+use crate::rules::{access_lists, default_copies, features, feed, locks, principals, usage, versioning};
 
 pub(super) fn check(c: &v1::PutBucket) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -41,11 +44,37 @@ pub(super) fn known_compression(codec: i32) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutBucket) -> OpResult {
     ctx.require(Operation::CreateBucket)?;
-    create(ctx, c, ctx.caller)
+    let owner = match ctx.viewer() {
+        Some(viewer) => viewer.owner_of_new_bucket(&c.name, &settings(c))?,
+        None => ctx.caller,
+    };
+    create(ctx, c, owner)
+}
+
+/// The IAM actions that would give a bucket what this one gets beyond the defaults.
+fn settings(c: &v1::PutBucket) -> Vec<&'static str> {
+    let is_usual = c.default_policy
+        && c.keep_ms == DEFAULT_KEEP_MS
+        && c.realm() == v1::RealmKind::Private
+        && c.compression == 0;
+    let changes = [
+        (!is_usual).then_some(BucketChange::Native),
+        (c.versioning() != v1::Versioning::Unspecified).then_some(BucketChange::Versioning),
+        c.object_lock.map(|_| BucketChange::ObjectLock),
+    ];
+    changes.into_iter().flatten().map(BucketChange::iam_action).collect()
 }
 
 pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -> OpResult {
     features::permit_policy(ctx, c.policy)?;
+    let has_policies = ctx.feature_level()? >= features::RELEASE_0_12;
+    if has_policies {
+        let Some(user) = ctx.get::<Principals>(&owner)?.filter(|user| !user.removed) else {
+            let message = "the owner of the policy that allows this was removed: an administrator must give it another one";
+            return refuse(ErrorCode::FailedPrecondition, message);
+        };
+        principals::must_be_able_to_own(&user)?;
+    }
     let id = BucketId::from_slice(&c.bucket_id)?;
     let name = Tail(c.name.clone());
     // All users share the names of buckets. So the error says that a name is taken, but not by whom.
@@ -69,6 +98,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -
         wrapped_kek: c.wrapped_kek.clone(),
         kek_generation: c.kek_generation,
         position: ctx.position,
+        created_position: if has_policies { ctx.position } else { 0 },
         ..Default::default()
     };
     versioning::set(ctx, id, &mut row, c.versioning())?;

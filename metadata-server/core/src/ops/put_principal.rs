@@ -65,6 +65,8 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutPrincipal) -> OpResult {
             row.mapped_groups = old.mapped_groups;
             row.identity_id = old.identity_id;
             row.disabled = old.disabled;
+            (row.attachments, row.managed, row.aws_username) =
+                (old.attachments, old.managed, old.aws_username);
             ctx.delete::<PrincipalsByName>(&Tail(old.name));
             if let Ok(hash) = old.key_hash.as_ref().try_into() {
                 ctx.delete::<PrincipalsByKey>(&hash);

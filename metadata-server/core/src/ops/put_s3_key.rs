@@ -9,6 +9,7 @@ use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::put_credential::{give, terms};
 use super::set_password;
+use crate::authz::iam;
 use crate::rows::credentials::{Credentials, ImportedAccessKeys};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{credentials, features, links};
@@ -20,10 +21,7 @@ pub(super) fn check(c: &v1::PutS3Key) -> Check {
     forms::id(&c.credential_id, "credential id")?;
     forms::id(&c.principal_id, "user id")?;
     forms::wrapped(&c.wrapped_secret, "wrapped secret")?;
-    if let Some(pair) = &c.imported {
-        forms::at_most(pair.access_key.as_bytes(), MAX_HALF_BYTES, "access key")?;
-        forms::at_most(&pair.sealed_secret_key, MAX_HALF_BYTES, "sealed secret key")?;
-    }
+    c.imported.iter().try_for_each(check_pair)?;
     match (&c.root_password, c.imported.as_ref().is_some_and(|pair| pair.root)) {
         (None, false) => {}
         (Some(password), true)
@@ -35,8 +33,14 @@ pub(super) fn check(c: &v1::PutS3Key) -> Check {
     }
     if let Some(only) = &c.restriction {
         forms::at_most(only.key_prefix.as_bytes(), MAX_KEY_BYTES, "prefix")?;
+        only.iam_policy.as_deref().map_or(Ok(()), iam::check)?;
     }
     terms(&c.label, c.lifetime_ms, &c.password_id, c.restriction.as_ref())
+}
+
+pub(super) fn check_pair(pair: &v1::ImportedKeyPair) -> Check {
+    forms::at_most(pair.access_key.as_bytes(), MAX_HALF_BYTES, "access key")?;
+    forms::at_most(&pair.sealed_secret_key, MAX_HALF_BYTES, "sealed secret key")
 }
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutS3Key) -> OpResult {

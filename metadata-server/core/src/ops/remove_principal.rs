@@ -13,7 +13,7 @@ use crate::rows::principals::{Principals, PrincipalsByName};
 use crate::rules::features::RELEASE_0_9;
 use crate::rules::forms::{self, Check};
 use crate::rules::usage::{self, Account};
-use crate::rules::{credentials, identities, links, lower, permissions, principals};
+use crate::rules::{credentials, iam_policies, identities, links, lower, permissions, principals};
 
 pub(super) fn check(c: &v1::RemovePrincipal) -> Check {
     forms::id(&c.principal_id, "user id")
@@ -32,6 +32,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RemovePrincipal) -> OpResult {
     credentials::drop_all(ctx, id)?;
     links::drop_all(ctx, id)?;
     permissions::drop_subject(ctx, id)?;
+    iam_policies::detach_all(ctx, id, &row)?;
     usage::set_quota(ctx, Account::Owner(id), v1::Quota::default(), true)?;
     ctx.delete::<PrincipalsByName>(&Tail(row.name.clone()));
     let rest = v1::PrincipalRow {

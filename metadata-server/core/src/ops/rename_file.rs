@@ -22,7 +22,7 @@ use dfs_types::{BucketId, ErrorCode};
 use super::convert_versions::differs;
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::policies::{TAG_FACT, names};
-use crate::authz::{AccessRequest, S3Action, Target as Wanted};
+use crate::authz::{AccessRequest, S3Action, Target as Wanted, Viewer};
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::files::Files;
@@ -63,7 +63,7 @@ pub(super) fn authorized(
     let may_go = buckets::may(ctx, Wanted::file(&bucket, &c.from), S3Action::DeleteObject)?;
     let from = versions::head(ctx, bucket_id, &c.from)?.filter(|head| !head.deleted && may_go);
     let Some(head) = from else { return refuse(ErrorCode::NotFound, "there is no file to rename") };
-    if bucket.has_access_row {
+    if ctx.has_rules_in(&bucket) {
         // Under another name others may read the file, and the caller could be one of them.
         let row = ctx.must_get::<Versions>(&(file_of(&head)?, Newest(head.version)))?;
         let read = Wanted { version: Some(&row), ..Wanted::file(&bucket, &c.from) };
@@ -111,8 +111,8 @@ fn move_file(
     check_version(target.as_ref(), c.if_to_version)?;
     // Older versions would go along, and a policy or a folder grant can allow more under the new name. Who may not see them leaves
     // them behind.
-    let history = AccessRequest::Target(Wanted::file(bucket, &c.from), S3Action::GetObjectVersion);
-    let leaves_history = match bucket.has_access_row {
+    let history = AccessRequest::Trash(Wanted::file(bucket, &c.from), S3Action::GetObjectVersion);
+    let leaves_history = match ctx.has_rules_in(bucket) {
         true => !ctx.authorize(history)?.is_allowed(),
         false => gains(ctx, bucket, c, S3Action::GetObjectVersion)?,
     };
@@ -194,8 +194,14 @@ fn sees_further(ctx: &Ctx<'_>, bucket: &v1::BucketRow, c: &v1::RenameFile) -> Re
 }
 
 /// Whether the versions must stay under this name. They must if the policy has a condition about tags, because the tags of
-/// older versions are not compared. They also must if the policy says who may delete versions for good, and the caller may not.
+/// older versions are not compared. They also must if the caller may not delete versions for good, and has an IAM
+/// policy or is under a bucket policy that says who may.
 fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, Fault> {
+    let for_good = S3Action::DeleteObjectVersion;
+    let purges = AccessRequest::Trash(Wanted::file(bucket, key), for_good);
+    if ctx.viewer().is_some_and(Viewer::has_policies) && !ctx.authorize(purges)?.is_allowed() {
+        return Ok(true);
+    }
     let Some(policy) = access_lists::rules(ctx, bucket)?.policy else { return Ok(false) };
     if ctx.feature_level()? < RELEASE_0_7 {
         return Ok(false);
@@ -203,9 +209,8 @@ fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, 
     if compares_tags(&policy) {
         return Ok(true);
     }
-    let for_good = S3Action::DeleteObjectVersion;
     let is_named = policy.statements.iter().any(|statement| names(&statement.actions, for_good));
-    Ok(is_named && !ctx.authorize(AccessRequest::Target(Wanted::file(bucket, key), for_good))?.is_allowed())
+    Ok(is_named && !ctx.authorize(purges)?.is_allowed())
 }
 
 pub(super) fn compares_tags(policy: &v1::BucketPolicy) -> bool {

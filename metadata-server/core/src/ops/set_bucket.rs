@@ -8,14 +8,14 @@ use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use super::put_bucket;
-use crate::authz::{Action, S3Action, Target};
+use crate::authz::{BucketChange, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::buckets::Buckets;
 use crate::rows::conversions::Conversions;
 use crate::rows::principals::Principals;
 use crate::rules::features::{self, RELEASE_0_2, RELEASE_0_3};
 use crate::rules::forms::{self, Check};
-use crate::rules::{access_lists, buckets, feed, locks, publishing, usage, versioning};
+use crate::rules::{access_lists, buckets, feed, locks, principals, publishing, usage, versioning};
 
 pub(super) fn check(c: &v1::SetBucket) -> Check {
     forms::bucket_name(&c.name)?;
@@ -36,7 +36,22 @@ pub(super) fn check(c: &v1::SetBucket) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucket) -> OpResult {
     ctx.require(Operation::SetBucket)?;
-    let (id, mut bucket) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let is_native = c.policy.is_some()
+        || c.keep_ms.is_some()
+        || !c.owner.is_empty()
+        || c.publish.is_some()
+        || c.compression.is_some();
+    let changes = [
+        is_native.then_some(BucketChange::Native),
+        (c.versioning() != v1::Versioning::Unspecified).then_some(BucketChange::Versioning),
+        c.object_lock.map(|_| BucketChange::ObjectLock),
+        c.bucket_key.map(|_| BucketChange::Encryption),
+    ];
+    let mut changes = changes.into_iter().flatten();
+    let (id, mut bucket) = buckets::to_change(ctx, &c.name, changes.next().unwrap_or(BucketChange::Native))?;
+    for change in changes {
+        buckets::to_change(ctx, &c.name, change)?;
+    }
     if c.versioning() != v1::Versioning::Unspecified {
         ctx.must_not_be_forbidden(Target::of(&bucket), S3Action::PutBucketVersioning)?;
     }
@@ -58,6 +73,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucket) -> OpResult {
     if let Some(compression) = c.compression {
         bucket.compression = compression;
     }
+    bucket.bucket_key = c.bucket_key.unwrap_or(bucket.bucket_key);
     if !c.owner.is_empty() && ctx.feature_level()? >= RELEASE_0_3 {
         change_owner(ctx, id, &mut bucket, &c.owner)?;
         feed::access_changed(ctx, id)?;
@@ -85,10 +101,10 @@ fn change_owner(
 ) -> Result<(), Fault> {
     ctx.require(Operation::SetPrincipal)?;
     let to = PrincipalId::from_slice(owner)?;
-    let user = ctx.get::<Principals>(&to)?;
-    if user.is_none_or(|user| user.removed || user.group) {
+    let Some(user) = ctx.get::<Principals>(&to)?.filter(|user| !user.removed && !user.group) else {
         return refuse(ErrorCode::PrincipalNotFound, "the new owner is not a user of this cluster");
-    }
+    };
+    principals::must_be_able_to_own(&user)?;
     usage::change_owner(ctx, id, PrincipalId::from_slice(&bucket.owner)?, to)?;
     access_lists::change_owner(ctx, id, bucket, owner)?;
     bucket.owner = owner.clone();

@@ -6,7 +6,7 @@ use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::lists::{self, ListTarget};
-use crate::authz::{EVERYONE, S3Action, policies};
+use crate::authz::{EVERYONE, S3Action, Target, policies};
 use crate::rights::Operation;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets};
@@ -61,7 +61,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
                 None => lists::asked(ctx.facts(), &list_target)?,
             };
             if let Some(list) = &list {
-                access_lists::check_grantees(ctx, &bucket, &rules, list)?;
+                access_lists::check_grantees(ctx, Target::of(&bucket), &rules, list)?;
             }
             rules.list = list;
         }

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::MAX_SEALED_BUCKET_TAGS_BYTES;
 
 use super::ctx::{Ctx, OpResult};
-use crate::authz::Action;
+use crate::authz::BucketChange;
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
 use crate::rules::buckets;
@@ -17,7 +17,7 @@ pub(super) fn check(c: &v1::SetBucketTags) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketTags) -> OpResult {
     ctx.require(Operation::SetBucketTags)?;
-    let (id, _) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let (id, _) = buckets::to_change(ctx, &c.name, BucketChange::Tagging)?;
     if !c.sealed_tags.is_empty() {
         ctx.put::<BucketTags>(&id, &v1::BucketTagsRow { sealed: c.sealed_tags.clone() });
     } else if ctx.get::<BucketTags>(&id)?.is_some() {

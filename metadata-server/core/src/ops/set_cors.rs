@@ -5,7 +5,7 @@ use dfs_types::limits::{MAX_CORS_BYTES, MAX_CORS_RULES};
 use prost::Message as _;
 
 use super::ctx::{Ctx, OpResult};
-use crate::authz::Action;
+use crate::authz::BucketChange;
 use crate::rights::Operation;
 use crate::rows::cors::Cors;
 use crate::rules::buckets;
@@ -40,7 +40,7 @@ fn check_rule(rule: &v1::CorsRule) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetCors) -> OpResult {
     ctx.require(Operation::SetCors)?;
-    let (id, _) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let (id, _) = buckets::to_change(ctx, &c.name, BucketChange::Cors)?;
     if !c.rules.is_empty() {
         ctx.put::<Cors>(&id, &v1::CorsRow { rules: c.rules.clone() });
     } else if ctx.get::<Cors>(&id)?.is_some() {

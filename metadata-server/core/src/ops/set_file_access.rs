@@ -48,7 +48,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetFileAccess) -> OpResult {
         None => lists::asked(ctx.facts(), &list_target)?,
     };
     if let Some(list) = &list {
-        access_lists::check_grantees(ctx, &bucket, &rules, list)?;
+        access_lists::check_grantees(ctx, target, &rules, list)?;
         access_lists::note(ctx, id, Some(list))?;
     }
     version.access_list = list.map(|list| v1::AccessList { owner, ..list });

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
-use crate::authz::{Action, S3Action, Target};
+use crate::authz::{BucketChange, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rules::clocks::{in_cluster_time, today};
@@ -17,7 +17,7 @@ pub(super) fn check(c: &v1::SetLifecycle) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetLifecycle) -> OpResult {
     ctx.require(Operation::SetLifecycle)?;
-    let (id, bucket) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let (id, bucket) = buckets::to_change(ctx, &c.name, BucketChange::Lifecycle)?;
     ctx.must_not_be_forbidden(Target::of(&bucket), S3Action::PutLifecycleConfiguration)?;
     let old = ctx.get::<Lifecycles>(&id)?;
     if c.rules.is_empty() {

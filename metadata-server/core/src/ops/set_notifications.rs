@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use prost::Message as _;
 
 use super::ctx::{Ctx, OpResult};
-use crate::authz::Action;
+use crate::authz::BucketChange;
 use crate::rights::Operation;
 use crate::rows::feed::Notifications;
 use crate::rules::buckets;
@@ -37,7 +37,7 @@ pub(super) fn check(c: &v1::SetNotifications) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetNotifications) -> OpResult {
     ctx.require(Operation::SetNotifications)?;
-    let (bucket, _) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let (bucket, _) = buckets::to_change(ctx, &c.name, BucketChange::Notification)?;
     if c.rules.is_empty() {
         ctx.delete::<Notifications>(&bucket);
         return Ok(v1::CommandResult::default());

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 
 use super::ctx::{Ctx, OpResult};
-use crate::authz::Action;
+use crate::authz::BucketChange;
 use crate::rights::Operation;
 use crate::rows::websites::Websites;
 use crate::rules::buckets;
@@ -51,7 +51,7 @@ fn check_redirect(website: &v1::Website) -> Check {
 
 pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetWebsite) -> OpResult {
     ctx.require(Operation::SetWebsite)?;
-    let (id, _) = buckets::by_name(ctx, &c.name, Action::Manage)?;
+    let (id, _) = buckets::to_change(ctx, &c.name, BucketChange::Website)?;
     if c.website.is_some() {
         ctx.put::<Websites>(&id, &v1::WebsiteRow { website: c.website.clone() });
     } else if ctx.get::<Websites>(&id)?.is_some() {

@@ -6,7 +6,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_PERMISSIONS};
 use dfs_types::{Action, Actions, BucketId, CredentialId, DfsError, PrincipalId};
 
-use super::{link_has_ended, link_is_suspended, principal_by_name};
+use super::{iam_policies, link_has_ended, link_is_suspended, policy_holders, principal_by_name};
 use crate::authz::{AccessRequest, EVERYONE, Rules, S3Action, Target, Viewer, authorize, folders};
 use crate::kv::KvRead;
 use crate::rows::links::Links;
@@ -16,6 +16,8 @@ use crate::rules::{bound_links, folder_grants};
 
 /// So many of the names in the new paths are looked up as users.
 const MAX_USER_NAMES: usize = 256;
+/// The holders of so many IAM policies are candidates.
+const MAX_POLICIES: usize = 1000;
 
 /// The widest come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,7 +36,7 @@ enum Origin {
     Permission,
     FolderGrant,
     Link,
-    /// ACLs, the policy, or a share with everyone.
+    /// ACLs, policies, or a share with everyone.
     Rules,
 }
 
@@ -102,7 +104,7 @@ impl Share {
 
 pub(super) struct BucketShares {
     pub all: Vec<Share>,
-    /// The policy forbids something.
+    /// A policy denies something.
     pub has_denials: bool,
     /// The `links_after` of the next page.
     pub next_links: Option<CredentialId>,
@@ -121,9 +123,22 @@ impl BucketShares {
         let rules = Rules::of(kv, bucket)?;
         let policy = rules.as_ref().and_then(|rules| rules.0.policy.as_ref());
         let statements = policy.map_or(&[][..], |policy| &policy.statements);
+        let mut has_denials = statements.iter().any(|one| one.denies);
+        let mut holders = BTreeSet::new();
+        for policy in iam_policies(kv, None, MAX_POLICIES)? {
+            let statements = policy.content.as_ref().map_or(&[][..], |content| &content.statements);
+            let denies = statements.iter().any(|one| one.denies);
+            has_denials |= denies;
+            if links_after.is_none() && (denies || policy.owner == bucket.owner) {
+                for holder in policy_holders(kv, &policy, MAX_PERMISSIONS.saturating_sub(holders.len()))? {
+                    holders.insert(PrincipalId::from_slice(&holder.principal_id)?);
+                }
+            }
+        }
         let mut all = Vec::new();
         if links_after.is_none() {
             all = granted(kv, bucket)?;
+            all.extend(holders.into_iter().map(|id| Share::of(id, Origin::Rules)));
             if rules.is_some() {
                 let allowed = allowed_by_rules(kv, caller, bucket, statements, arrivals)?;
                 all.extend(allowed.into_iter().map(|id| Share::of(id, Origin::Rules)));
@@ -145,7 +160,7 @@ impl BucketShares {
                 });
             }
         }
-        Ok(Self { all, has_denials: statements.iter().any(|one| one.denies), next_links })
+        Ok(Self { all, has_denials, next_links })
     }
 }
 

@@ -36,8 +36,8 @@ pub struct BucketPage {
 }
 
 /// Up to `limit` buckets behind the name `after`, without those that the viewer may not see. So a page can be
-/// empty although there is a next one. Buckets of others are in it if they were shared with the viewer by a permission. Those
-/// that access lists and policies open can be used by their names.
+/// empty although there is a next one. Buckets of others are in it if they were shared with the viewer by a permission, or an
+/// IAM policy of the viewer names them. Those that access lists and bucket policies open can be used by their names.
 pub fn buckets_page(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -55,7 +55,9 @@ pub fn buckets_page(
         let id = BucketId::from_slice(&index.id)?;
         let bucket = rows::must_get::<Buckets>(kv, &id)?;
         // Most buckets belong to others and are not shared, and need no further look.
-        let is_candidate = viewer.acts_as(&bucket.owner) || shared.contains(&id);
+        let is_candidate = viewer.acts_as(&bucket.owner)
+            || shared.contains(&id)
+            || viewer.policies().iter().any(|policy| policy.reaches(&bucket));
         if is_candidate && authorize(kv, viewer, AccessRequest::SeeBucket(&bucket))?.is_allowed() {
             if page.buckets.len() == limit {
                 page.next_after = page.buckets.last().map(|bucket| bucket.name.clone());

@@ -33,7 +33,9 @@ impl Authorized<Listing> {
             if name != self.prefix
                 && found.iter().all(|newer| newer.from != name)
                 && authorize(kv, viewer, AccessRequest::Target(target, called))?.is_allowed()
-                && Horizon::of(kv, viewer, target, called)?.shows(rename.position)
+                && let horizon = Horizon::of(kv, viewer, target, called)?
+                && horizon.shows(rename.position)
+                && !horizon.hides_trash()
             {
                 found.push(v1::FormerNameRow { from: name.clone(), ..rename });
             }

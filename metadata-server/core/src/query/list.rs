@@ -116,7 +116,7 @@ fn list_bounded(
         for (key, value) in found {
             let ((_, Tail(key)), head) = read_head(kv, &key, value)?;
             let is_listed = match head.deleted {
-                true if !params.horizon.shows(head.version) || (head.moved && params.only_deleted) => false,
+                true if !params.horizon.shows_deleted(&head) || (head.moved && params.only_deleted) => false,
                 true => params.include_deleted || params.include_markers && head.marker,
                 false => !params.only_deleted,
             };

@@ -10,6 +10,11 @@ use crate::authz::Authorized;
 use crate::kv::KvRead;
 
 impl Authorized<Listing> {
+    /// Whether the caller sees older versions only as S3 lists them, and so no names in the trash.
+    pub fn hides_trash(&self) -> bool {
+        self.horizon.hides_trash()
+    }
+
     /// See [`system::list`].
     pub fn files(&self, kv: &dyn KvRead, params: ListParams<'_>) -> Result<ListPage, DfsError> {
         system::list(

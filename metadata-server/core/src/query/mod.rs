@@ -4,6 +4,7 @@
 //!
 //! Questions about a bucket or a file take an [`Authorized`](crate::authz::Authorized). The exceptions are in [`system`].
 
+mod access_report;
 mod audit;
 mod backup;
 mod bucket_settings;
@@ -29,6 +30,7 @@ mod folder_grants;
 mod folder_moves;
 mod former_folders;
 mod grantees;
+mod iam_policies;
 mod inconsistencies;
 mod lifecycle;
 mod links;
@@ -56,14 +58,16 @@ mod usage;
 mod work;
 
 pub use crate::authz::begun_read::{find_begun, follow_renames, is_in_place};
+pub use crate::authz::explain::{Explanation, Ground};
 pub use crate::authz::feed::{ChangeFeed, change_feed, notified_feed};
 pub use crate::authz::given::{credential_of_publication, credential_to_publish};
 pub use crate::authz::lookup::{
     Listing, UploadView, as_manager, as_writer, bucket_for, bucket_for_grant, bucket_for_key,
-    bucket_for_setting, bucket_seen, bucket_to_change, bucket_to_go_on, deferred_upload, find_by_id,
-    find_by_path, find_file, listing, managed_bucket, upload_for,
+    bucket_for_setting, bucket_seen, bucket_to_change, bucket_to_go_on, bucket_to_set, check_trash_delete,
+    deferred_upload, find_by_id, find_by_path, find_file, listing, managed_bucket, upload_for,
 };
 pub use crate::authz::summary::rights_in;
+pub use crate::rules::iam_policies::find as find_iam_policy;
 pub use crate::rules::lifecycle::lifecycle_day_ms;
 pub use crate::rules::link_policy::link_policy;
 pub use crate::rules::links::is_used_up as link_is_used_up;
@@ -75,6 +79,7 @@ pub use crate::rules::roster::Holder;
 pub use crate::rules::trash::{MovedMarkerSearch, find_moved_marker};
 pub use crate::rules::versioning::has_versions;
 pub use crate::rules::wrapped_keys::KeyOf;
+pub use access_report::{ReportCursor, ReportEntry, ReportPage, access_report};
 pub use audit::{
     audit_end, change_rows, changes_end, changes_to_forget, is_audited, key_networks, read_changes,
     verify_changes,
@@ -120,6 +125,7 @@ pub use find::{FindCursor, FindPage};
 pub use folder_grants::{FolderGrant, SharedFolder, folder_grants_below, shared_folders};
 pub use folder_moves::folder_move;
 pub use grantees::grantees;
+pub use iam_policies::{iam_policies, iam_policy, policy_holders};
 pub use inconsistencies::{Inconsistencies, Inconsistent, inconsistencies, inconsistency_count};
 pub use lifecycle::{
     LifecycleStep, LifecycleWalk, expiration, lifecycle, lifecycles_page, upload_expiration,
@@ -145,6 +151,7 @@ pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
     principals_page,
 };
+pub(crate) use public_files::ANY_NAME;
 pub use public_files::{PublicPage, public_files};
 pub use published::{
     Numbered, PlaceOfRoot, PublishedBlock, WaitingPage, can_publish, find_published, has_name, is_current,

@@ -13,7 +13,7 @@ use dfs_types::path::split_path;
 use dfs_types::{CredentialId, DfsError, DfsPath, ErrorCode, PrincipalId};
 
 use super::bucket_shares::{BucketShares, Reader, Share};
-use super::{FileView, ListParams, Listed, bucket_seen, find_by_path, history, listing};
+use super::{FileView, ListParams, Listed, bucket_seen, find_by_path, history, iam_policies, listing};
 use crate::authz::{
     AccessRequest, Action, EVERYONE, OpenTags, S3Action, SealedFor, Target, Viewer, authorize, past_access,
 };
@@ -193,7 +193,8 @@ impl<'a> Search<'a> {
         let address = &self.caller.facts().address;
         self.compare(&file, target, &shares, address)?;
         // A policy can open the old name to the caller's network alone. An unknown address stands for all others.
-        if file.bucket.has_access_row && !address.is_empty() {
+        if !address.is_empty() && (file.bucket.has_access_row || !iam_policies(self.kv, None, 1)?.is_empty())
+        {
             self.compare(&file, target, &shares, &[])?;
         }
         Ok(true)

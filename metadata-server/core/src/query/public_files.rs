@@ -16,7 +16,7 @@ use crate::rules::versions::file_of;
 /// So many levels are searched for a folder that is public as a whole. Each costs one evaluation of the policy for each file.
 const MAX_DEPTH: usize = 8;
 /// A name that no policy has. If a file of this name would be public, the policy means all of the folder.
-pub(super) const ANY_NAME: char = '\u{1}';
+pub(crate) const ANY_NAME: char = '\u{1}';
 
 #[derive(Debug, Default, PartialEq)]
 pub struct PublicPage {

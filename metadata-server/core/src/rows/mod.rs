@@ -27,6 +27,7 @@ pub mod files;
 pub mod folder_grants;
 pub mod folder_moves;
 pub mod heads;
+pub mod iam_policies;
 pub mod incarnations;
 pub mod inconsistencies;
 pub mod inline;
@@ -96,6 +97,8 @@ kinds! {
     SigningKey = 0x17,
     FolderGrant = 0x18,
     FolderGrantBySubject = 0x19,
+    IamPolicy = 0x1a,
+    PolicyHolder = 0x1b,
     Bucket = 0x20,
     BucketByName = 0x21,
     Head = 0x30,

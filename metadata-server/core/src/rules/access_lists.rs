@@ -12,7 +12,7 @@ use dfs_types::{BucketId, ErrorCode, PrincipalId};
 
 use super::features::{RELEASE_0_5, RELEASE_0_7, RELEASE_0_12};
 use crate::authz::lists::{self, ListTarget};
-use crate::authz::{Action, EVERYONE, Rules, S3Action, Target, stands_for_many};
+use crate::authz::{EVERYONE, Rules, S3Action, Target, Viewer, stands_for_many};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::bucket_access::{BucketAccess, FilesOfStrangers};
 use crate::rows::buckets::Buckets;
@@ -67,10 +67,18 @@ pub(crate) fn drop_bucket(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::BucketRo
     forget_strangers(ctx, id)
 }
 
-/// Gives a new bucket the access list and the ownership that the caller asks for.
+/// Gives a new bucket the access list and the ownership that the caller asks for. That of a managed user ignores public ACLs
+/// instead, because its owner has not agreed to them.
 pub(crate) fn for_new_bucket(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::BucketRow) -> Result<(), Fault> {
-    let facts = ctx.facts();
-    if !facts.by_s3 || ctx.feature_level()? < RELEASE_0_5 {
+    if ctx.viewer().is_some_and(Viewer::is_managed) {
+        let block = Some(v1::PublicAccessBlock { ignore_lists: true, ..Default::default() });
+        return put(ctx, id, &v1::BucketAccessRow { block, ..Default::default() });
+    }
+    let (facts, target) = (ctx.facts(), Target::of(bucket));
+    if !facts.by_s3
+        || ctx.feature_level()? < RELEASE_0_5
+        || !heeds_headers(ctx, target, S3Action::PutBucketAcl)
+    {
         return Ok(());
     }
     let ownership = lists::ownership_asked(facts)?;
@@ -80,8 +88,12 @@ pub(crate) fn for_new_bucket(ctx: &mut Ctx<'_>, id: BucketId, bucket: &v1::Bucke
         return Ok(());
     }
     let rules = v1::BucketAccessRow { ownership: ownership.into(), ..Default::default() };
-    list.iter().try_for_each(|list| check_grantees(ctx, bucket, &rules, list))?;
+    list.iter().try_for_each(|list| check_grantees(ctx, target, &rules, list))?;
     put(ctx, id, &v1::BucketAccessRow { list, ..rules })
+}
+
+fn heeds_headers(ctx: &Ctx<'_>, target: Target<'_>, called: S3Action) -> bool {
+    ctx.viewer().is_none_or(|viewer| viewer.heeds_acl_headers(target, called))
 }
 
 /// The access list that the caller asks for, for a file that is written now. None: only the bucket's own rules count.
@@ -90,9 +102,10 @@ pub(crate) fn asked(
     bucket: &v1::BucketRow,
     key: &str,
 ) -> Result<Option<v1::AccessList>, Fault> {
-    let facts = ctx.facts();
+    let (facts, file) = (ctx.facts(), Target::file(bucket, key));
     // Only requests to S3 can ask for one.
-    if !facts.by_s3 || ctx.feature_level()? < RELEASE_0_5 {
+    if !facts.by_s3 || ctx.feature_level()? < RELEASE_0_5 || !heeds_headers(ctx, file, S3Action::PutObjectAcl)
+    {
         return Ok(None);
     }
     let rules = rules(ctx, bucket)?;
@@ -110,11 +123,11 @@ pub(crate) fn asked(
     if !names_others(&list, caller.as_bytes(), bucket) && (!bucket.has_access_row || list.grants.is_empty()) {
         return Ok(None);
     }
-    if !bucket.has_access_row && !ctx.has_permission(bucket, Action::Manage)? {
+    if !bucket.has_access_row && !ctx.manages_as(file, S3Action::PutObjectAcl)? {
         return refuse(ErrorCode::PermissionDenied, ONLY_MANAGERS);
     }
-    check_grantees(ctx, bucket, &rules, &list)?;
-    given(ctx, Target::file(bucket, key), &list, caller.as_bytes())?;
+    check_grantees(ctx, file, &rules, &list)?;
+    given(ctx, file, &list, caller.as_bytes())?;
     Ok(Some(list))
 }
 
@@ -144,8 +157,9 @@ pub(crate) fn asked_before(
     upload: &v1::UploadRow,
 ) -> Result<Option<v1::AccessList>, Fault> {
     let Some(mut list) = upload.access_list.clone() else { return Ok(None) };
-    check_grantees(ctx, bucket, &rules(ctx, bucket)?, &list)?;
-    given(ctx, Target { goes_on: true, ..Target::file(bucket, &upload.key) }, &list, &upload.owner)?;
+    let file = Target { goes_on: true, ..Target::file(bucket, &upload.key) };
+    check_grantees(ctx, file, &rules(ctx, bucket)?, &list)?;
+    given(ctx, file, &list, &upload.owner)?;
     // A manager may complete the upload of another user, whose entry must remain that of the writer.
     if list.owner.is_empty() && upload.owner != ctx.caller.to_vec() && ctx.feature_level()? >= RELEASE_0_12 {
         list.owner = upload.owner.clone();
@@ -155,15 +169,16 @@ pub(crate) fn asked_before(
 
 const ONLY_MANAGERS: &str = "only those who manage the bucket can open files in it to others";
 
-/// Refuses a list that the caller may not set.
+/// Refuses a list that the caller may not set for this bucket or file.
 pub(crate) fn check_grantees(
     ctx: &Ctx<'_>,
-    bucket: &v1::BucketRow,
+    target: Target<'_>,
     rules: &v1::BucketAccessRow,
     list: &v1::AccessList,
 ) -> Result<(), Fault> {
     lists::check(list)?;
-    let manages = ctx.has_permission(bucket, Action::Manage)?;
+    let called = if target.key.is_empty() { S3Action::PutBucketAcl } else { S3Action::PutObjectAcl };
+    let manages = ctx.manages_as(target, called)?;
     for grant in &list.grants {
         if !stands_for_many(&grant.grantee) {
             let user = ctx.get::<Principals>(&PrincipalId::from_slice(&grant.grantee)?)?;

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_types::{BucketId, ErrorCode};
 
-use crate::authz::{AccessRequest, Decision, S3Action, Target};
+use crate::authz::{AccessRequest, BucketChange, Decision, S3Action, Target};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName};
@@ -46,10 +46,27 @@ pub(crate) fn by_name(
     name: &str,
     called: impl Into<S3Action>,
 ) -> Result<(BucketId, v1::BucketRow), Fault> {
+    named(ctx, name, |bucket| AccessRequest::Target(Target::of(bucket), called.into()))
+}
+
+/// The same for a change of a setting that IAM has a name for.
+pub(crate) fn to_change(
+    ctx: &Ctx<'_>,
+    name: &str,
+    change: BucketChange,
+) -> Result<(BucketId, v1::BucketRow), Fault> {
+    named(ctx, name, |bucket| AccessRequest::Manage(Target::of(bucket), change.iam_action()))
+}
+
+fn named(
+    ctx: &Ctx<'_>,
+    name: &str,
+    request: impl FnOnce(&v1::BucketRow) -> AccessRequest<'_>,
+) -> Result<(BucketId, v1::BucketRow), Fault> {
     if let Some(index) = ctx.get::<BucketsByName>(&Tail(name.to_owned()))? {
         let id = BucketId::from_slice(&index.id)?;
         let bucket = ctx.must_get::<Buckets>(&id)?;
-        if may(ctx, Target::of(&bucket), called.into())? {
+        if allows(ctx, request(&bucket))? {
             return Ok((id, bucket));
         }
     }
@@ -63,7 +80,7 @@ pub(crate) fn may_go_on(
     upload: &v1::UploadRow,
 ) -> Result<bool, Fault> {
     // The row of a committed upload has no key any more, and only says what the commit answered.
-    if bucket.has_access_row && upload.key.is_empty() {
+    if ctx.has_rules_in(bucket) && upload.key.is_empty() {
         return Ok(true);
     }
     may(ctx, Target { goes_on: true, ..Target::file(bucket, &upload.key) }, S3Action::PutObject)

@@ -69,10 +69,11 @@ fn may_set(ctx: &Ctx<'_>, file: Target<'_>, list: &v1::AccessList) -> Result<boo
     let statements = rules.policy.iter().flat_map(|policy| &policy.statements);
     let mut facts =
         statements.flat_map(|statement| &statement.conditions).map(|condition| condition.fact.as_str());
-    if facts.any(|fact| fact == "s3:x-amz-acl" || fact.starts_with("s3:x-amz-grant-")) {
+    let is_of_acl = |fact: &str| fact == "s3:x-amz-acl" || fact.starts_with("s3:x-amz-grant-");
+    if facts.any(is_of_acl) || ctx.viewer().is_some_and(|viewer| viewer.has_deny_on(is_of_acl)) {
         return Ok(false);
     }
-    let checked = access_lists::check_grantees(ctx, file.bucket, &rules, list)
+    let checked = access_lists::check_grantees(ctx, file, &rules, list)
         .and_then(|()| access_lists::given(ctx, file, list, ctx.caller.as_bytes()));
     match checked {
         Ok(()) => Ok(rules.ownership() != ObjectOwnership::BucketOwnerEnforced),

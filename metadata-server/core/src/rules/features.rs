@@ -54,7 +54,10 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     if matches!(kind, Kind::SetMaintenance(c) if !c.servers.is_empty()) {
         permitted(RELEASE_0_11, row.feature_level)?;
     }
-    if matches!(kind, Kind::CommitUpload(c) if c.last_page.is_some()) {
+    if matches!(kind, Kind::CommitUpload(c) if c.last_page.is_some())
+        || matches!(kind, Kind::SetBucket(c) if c.bucket_key.is_some())
+        || matches!(kind, Kind::PutS3Key(v1::PutS3Key { restriction: Some(only), .. }) if only.iam_policy.is_some())
+    {
         permitted(RELEASE_0_12, row.feature_level)?;
     }
     permit_compression(kind, row.feature_level)?;

@@ -27,7 +27,7 @@ use super::buckets;
 use super::clocks::{DAY_MS, both_passed, in_cluster_time, today};
 use super::features::needs_0_5;
 use super::forms::{Check, invalid};
-use crate::authz::{Action, S3Action, Target};
+use crate::authz::{AccessRequest, S3Action, Target};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::rows;
 use crate::rows::versions::{Newest, Versions};
@@ -113,7 +113,7 @@ pub(crate) fn wanted(
     }
     if let Some(retention) = wanted.retention {
         must_be_allowed(ctx, file, S3Action::PutObjectRetention)?;
-        may_begin(ctx, file.bucket, &retention)?;
+        may_begin(ctx, file, &retention)?;
     }
     Ok(lock)
 }
@@ -153,7 +153,7 @@ pub(crate) fn change(
     }
     if let Some(hold) = c.legal_hold {
         if lock.legal_hold && !hold {
-            must_manage(ctx, file.bucket)?;
+            must_manage(ctx, file, S3Action::PutObjectLegalHold)?;
         }
         lock.legal_hold = hold;
     }
@@ -177,7 +177,7 @@ fn replaced(
     if wanted.mode() == LockMode::Unspecified {
         return Ok(None);
     }
-    may_begin(ctx, file.bucket, &wanted)?;
+    may_begin(ctx, file, &wanted)?;
     let mut next = on_both_clocks(ctx, wanted);
     // If the wall clocks were set forward meanwhile, this would end it earlier.
     next.until_cluster_ms = next.until_cluster_ms.max(prolonged.map_or(0, |now| now.until_cluster_ms));
@@ -250,7 +250,7 @@ fn lift(ctx: &Ctx<'_>, file: Target<'_>, retention: &v1::Retention, bypass: bool
     must_be_allowed(ctx, file, S3Action::BypassGovernanceRetention)
 }
 
-fn may_begin(ctx: &Ctx<'_>, bucket: &v1::BucketRow, retention: &v1::Retention) -> Result<(), Fault> {
+fn may_begin(ctx: &Ctx<'_>, file: Target<'_>, retention: &v1::Retention) -> Result<(), Fault> {
     let now = today(ctx)?;
     if !(now + 1..=now + MAX_RETENTION_MS).contains(&retention.until_unix_ms) {
         return refuse(
@@ -259,15 +259,24 @@ fn may_begin(ctx: &Ctx<'_>, bucket: &v1::BucketRow, retention: &v1::Retention) -
         );
     }
     // Otherwise somebody who may only write could fill the bucket with versions that its owner can never delete.
-    if retention.mode() == LockMode::Governance { Ok(()) } else { must_manage(ctx, bucket) }
+    if retention.mode() == LockMode::Governance {
+        Ok(())
+    } else {
+        must_manage(ctx, file, S3Action::PutObjectRetention)
+    }
 }
 
-fn must_manage(ctx: &Ctx<'_>, bucket: &v1::BucketRow) -> Result<(), Fault> {
-    must_be_allowed(ctx, Target::of(bucket), Action::Manage.into())
+/// An IAM policy that allows `called` is enough, because an administrator has written it.
+fn must_manage(ctx: &Ctx<'_>, file: Target<'_>, called: S3Action) -> Result<(), Fault> {
+    require(ctx, AccessRequest::Manage(file, called.as_str()))
 }
 
 fn must_be_allowed(ctx: &Ctx<'_>, target: Target<'_>, called: S3Action) -> Result<(), Fault> {
-    match buckets::may(ctx, target, called)? {
+    require(ctx, AccessRequest::Target(target, called))
+}
+
+fn require(ctx: &Ctx<'_>, request: AccessRequest<'_>) -> Result<(), Fault> {
+    match buckets::allows(ctx, request)? {
         true => Ok(()),
         false => refuse(ErrorCode::BucketNotFound, "there is no such bucket"),
     }

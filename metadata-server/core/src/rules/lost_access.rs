@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_BUCKET_LINKS, MAX_LINKS};
 use dfs_types::{BucketId, CredentialId, PrincipalId};
@@ -15,13 +16,14 @@ use crate::ops::ctx::{Ctx, Fault};
 use crate::rows::bucket_access::BucketAccess;
 use crate::rows::buckets::Buckets;
 use crate::rows::folder_grants::FolderGrants;
+use crate::rows::iam_policies::{IamPolicies, PolicyHolders};
 use crate::rows::links::{Links, LinksByOwner};
 use crate::rows::permissions::Permissions;
 use crate::rows::principals::Principals;
 use crate::rows::shares::LinksByKey;
 use crate::rows::{self, RowError, Tail};
 
-/// Only the removal of a group can concern more. The others are suspended, as links of release 0.10 are.
+/// Only the removal of a group, or the change of an IAM policy, can concern more. The others are suspended, as links of release 0.10 are.
 const MAX_CHECKED: usize = 2 * MAX_BUCKET_LINKS;
 
 /// `before` is the state without the command.
@@ -84,6 +86,11 @@ fn concerned(ctx: &Ctx<'_>, before: &dyn KvRead, kind: &Kind) -> Result<BTreeSet
             }
         }
     }
+    if changes_shared_policy(ctx, before)? {
+        // No index leads from a group to its members.
+        let all = rows::scan::<LinksByKey>(ctx.kv(), &(), None, MAX_CHECKED)?;
+        links.extend(all.into_iter().map(|((_, _, id), ())| id));
+    }
     for user in written::<Principals>(ctx)? {
         if has_other_roles(ctx, before, user)? {
             let own = rows::scan::<LinksByOwner>(ctx.kv(), &user, None, MAX_LINKS)?;
@@ -93,8 +100,26 @@ fn concerned(ctx: &Ctx<'_>, before: &dyn KvRead, kind: &Kind) -> Result<BTreeSet
     Ok(links)
 }
 
-/// Whether the role or the groups of a user have changed.
+/// Whether an attached policy has changed, or the policies of a group.
+fn changes_shared_policy(ctx: &Ctx<'_>, before: &dyn KvRead) -> Result<bool, RowError> {
+    for name in written::<IamPolicies>(ctx)? {
+        if let Some(policy) = ctx.get::<IamPolicies>(&name)?
+            && rows::first::<PolicyHolders>(ctx.kv(), &policy.created_position)?.is_some()
+        {
+            return Ok(true);
+        }
+    }
+    for (_, holder) in written::<PolicyHolders>(ctx)? {
+        if rows::get::<Principals>(before, &holder)?.is_some_and(|row| row.group) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether the role, the groups or the policies of a user have changed.
 fn has_other_roles(ctx: &Ctx<'_>, before: &dyn KvRead, user: PrincipalId) -> Result<bool, RowError> {
-    let roles = |kv| rows::get::<Principals>(kv, &user).map(|row| row.map(|row| (row.role, row.groups)));
+    let of_row = |row: v1::PrincipalRow| (row.role, row.groups, row.attachments, row.aws_username);
+    let roles = |kv| rows::get::<Principals>(kv, &user).map(|row| row.map(of_row));
     Ok(roles(before)? != roles(ctx.kv())?)
 }

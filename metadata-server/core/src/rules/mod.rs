@@ -23,6 +23,7 @@ pub(crate) mod folder_moves;
 pub(crate) mod folder_shares;
 pub(crate) mod forms;
 pub(crate) mod housekeeping;
+pub(crate) mod iam_policies;
 pub(crate) mod identities;
 pub(crate) mod imports;
 pub(crate) mod inconsistencies;

@@ -24,6 +24,17 @@ pub(crate) fn find_user(ctx: &Ctx<'_>, id: &[u8]) -> Result<(PrincipalId, v1::Pr
     }
 }
 
+/// Refuses a managed user as the owner of a bucket.
+pub(crate) fn must_be_able_to_own(user: &v1::PrincipalRow) -> Result<(), Fault> {
+    if user.managed && user.role() != v1::Role::Admin {
+        return refuse(
+            ErrorCode::FailedPrecondition,
+            format!("{} is a managed user, and so owns no bucket", user.name),
+        );
+    }
+    Ok(())
+}
+
 /// Names that mean more than one user.
 pub(crate) fn refuse_reserved(name: &str) -> Result<(), Fault> {
     if [ALL_USERS_NAME, EVERYONE_NAME].contains(&name) {

@@ -113,6 +113,7 @@ fn given(kind: &Kind) -> Option<&Bytes> {
         Kind::PutIssuer(c) => Some(&c.wrapped_key),
         Kind::PutSigningKey(c) => Some(&c.wrapped_secret),
         Kind::PutS3Key(c) => Some(&c.wrapped_secret),
+        Kind::ReplaceS3Key(c) => Some(&c.wrapped_secret),
         // Of two keys, the realm's is wrapped first, so the other one is no older.
         Kind::ApplyClaims(c) => {
             Some(c.new_user.as_ref().map_or(&c.wrapped_secret, |user| &user.wrapped_realm_secret))

@@ -84,7 +84,11 @@ impl Noted {
         let noted = Self::of(call, method.as_str(), about);
         match method {
             // No disk may have the id from which an API key is computed, or with which one gets the secret of an S3 key.
-            Method::CreatePrincipal | Method::CreateApiKey | Method::CreateS3Key | Method::InviteUser => {
+            Method::CreatePrincipal
+            | Method::CreateApiKey
+            | Method::CreateS3Key
+            | Method::CreateS3KeyWithPolicy
+            | Method::InviteUser => {
                 Self { request_id: RequestIdText::parse(&hide_request_text(noted.request_id())), ..noted }
             }
             _ => noted,

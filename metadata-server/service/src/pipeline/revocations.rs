@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::Operations;
 use super::session::Session;
 
-/// Whether the command can only take access away, in whichever state it is applied.
+/// Whether the command takes access away, in whichever state it is applied. Detaching a policy is none, because it can end a Deny.
 fn is_revocation(kind: &Kind) -> bool {
     match kind {
         Kind::RevokeCredential(_)
@@ -40,6 +40,10 @@ fn alternative(kind: &Kind) -> Option<&'static str> {
         | Kind::PutInvitation(_)
         | Kind::PutCredential(_)
         | Kind::PutS3Key(_)
+        | Kind::ReplaceS3Key(_)
+        | Kind::PutIamPolicy(_)
+        | Kind::AttachIamPolicy(_)
+        | Kind::SetManagedUser(_)
         | Kind::SetMembership(_)
         | Kind::ForbidStrangers(_)
         | Kind::SetPermission(_)

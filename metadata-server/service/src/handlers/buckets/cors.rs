@@ -13,7 +13,7 @@ impl Session {
     pub(crate) async fn get_cors(&self, request: v1::GetCorsRequest) -> Result<v1::CorsRules, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str(), "s3:GetBucketCORS")?;
         let rules = query::cors(&view, bucket.id()?)?;
         Ok(v1::CorsRules { rules, position: view.position().0 })
     }

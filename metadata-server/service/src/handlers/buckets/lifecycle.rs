@@ -48,7 +48,8 @@ impl Session {
     ) -> Result<v1::Lifecycle, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let bucket =
+            query::managed_bucket(&view, self.viewer()?, name.as_str(), "s3:GetLifecycleConfiguration")?;
         let row = query::lifecycle(&view, bucket.id()?)?;
         let rules = row.map_or_else(Vec::new, |row| row.rules);
         Ok(v1::Lifecycle { rules, position: view.position().0 })

@@ -70,6 +70,7 @@ fn message(
         ended_shares: None,
         chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
         coding_obstacles: Vec::new(),
+        bucket_key: row.bucket_key,
     })
 }
 
@@ -211,6 +212,7 @@ impl Session {
             others.then_some(BucketChange::Native),
             (request.versioning != v1::Versioning::Unspecified as i32).then_some(BucketChange::Versioning),
             request.object_lock.map(|_| BucketChange::ObjectLock),
+            request.bucket_key.map(|_| BucketChange::Encryption),
         ];
         let changes: Vec<_> = changes.into_iter().flatten().collect();
         let (bucket, view) = self.bucket_to_change(&name, &changes).await?;
@@ -256,6 +258,7 @@ impl Session {
             object_lock: request.object_lock,
             publish: request.publish,
             compression: request.compression.filter(|codec| can_compress || *codec != 0),
+            bucket_key: request.bucket_key,
         });
         let v1::CommandResult { position, ended_shares, .. } = self.propose(&request.mutation, kind).await?;
         Ok(v1::Bucket { estimate, ended_shares, ..self.bucket_after(&name, position)? })

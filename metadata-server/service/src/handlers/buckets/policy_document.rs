@@ -22,7 +22,7 @@ use metadata_core::query;
 use s3_protocol::bucket_policy::{Effect, PolicyDocument, Principal, Statement, Value};
 
 /// Actions that are included in another one here. A statement can name them only together with that one.
-const IMPLIED: &[(&str, S3Action)] = &[
+pub(crate) const IMPLIED: &[(&str, S3Action)] = &[
     ("s3:abortmultipartupload", S3Action::PutObject),
     ("s3:deleteobjectversiontagging", S3Action::DeleteObjectTagging),
     ("s3:getobjectattributes", S3Action::GetObject),

@@ -16,7 +16,7 @@ impl Session {
     ) -> Result<v1::BucketWebsite, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str(), "s3:GetBucketWebsite")?;
         Ok(v1::BucketWebsite { website: query::website(&view, bucket.id()?)?, position: view.position().0 })
     }
 

@@ -16,7 +16,8 @@ impl Session {
     ) -> Result<v1::BucketNotifications, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let (view, changes) = (self.view().await?, &self.parts().changes);
-        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?.id()?;
+        let bucket =
+            query::managed_bucket(&view, self.viewer()?, name.as_str(), "s3:GetBucketNotification")?.id()?;
         let (rules, mut queues) = query::notifications(&view, bucket)?;
         for queue in &mut queues {
             queue.error =

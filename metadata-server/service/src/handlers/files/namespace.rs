@@ -11,6 +11,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, DfsPath, ErrorCode, NULL_VERSION};
 use metadata_core::apply::{RELEASE_0_10, require_level};
+use metadata_core::authz::Target;
 use metadata_core::authz::{Action, Authorized, S3Action, ScopeRequest};
 use metadata_core::query::{self, FileView, ListParams, RowBudget};
 
@@ -77,6 +78,7 @@ impl Session {
         let action = if request.include_deleted { Action::History } else { Action::List };
         let listing = query::listing(view, self.viewer()?, name.as_str(), &request.prefix, action)?;
         let bucket = &listing.bucket;
+        let sees_trash = request.include_deleted && !listing.hides_trash();
         let cursor = self.opened_cursor(&listing, &request.cursor)?;
         let params = ListParams {
             delimiter: &request.delimiter,
@@ -85,11 +87,11 @@ impl Session {
             include_deleted: request.include_deleted,
             only_deleted: request.only_deleted,
             start_after: &request.start_after,
-            budget: if request.include_deleted { RowBudget::default() } else { self.random_budget() },
+            budget: if sees_trash { RowBudget::default() } else { self.random_budget() },
             ..Default::default()
         };
         let page = listing.files(view, params)?;
-        let next_cursor = match request.include_deleted {
+        let next_cursor = match sees_trash {
             true => page.next_cursor,
             false => self.list_cursor(view, &listing, page.next_cursor, page.entries.len() == limit)?,
         };
@@ -195,6 +197,16 @@ impl Session {
             let called = S3Action::DeleteObjectVersion;
             query::bucket_for_key(&self.local()?, self.viewer()?, &bucket.name, &key, called)?;
         }
+        if for_good && self.viewer()?.has_ticket() {
+            let version = selector.version.filter(|_| !request.purge);
+            query::check_trash_delete(
+                &self.local()?,
+                self.viewer()?,
+                Target::file(&bucket, &key),
+                &file_id,
+                version,
+            )?;
+        }
         // A ticket for reading covers older versions too, so that a read goes on if the file is written over meanwhile.
         self.require_scope(ScopeRequest::Key(&bucket.name, &key, Action::Delete))?;
         if request.bypass_retention {
@@ -296,7 +308,7 @@ impl Session {
         let etag = Etags::of(self, &found.bucket).open(&row.sealed_etag)?;
         let tags = match request.replace_tags {
             true => request.tags.into_iter().collect(),
-            false => self.visible_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
+            false => self.copied_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
         };
         self.keep_headers(&kek, new_bound.bucket, &root);
         let kind = Kind::CopyFile(v1::CopyFile {

@@ -10,7 +10,8 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::limits::{MAX_BUCKET_TAGS, MAX_TAGS};
 use dfs_types::{BucketName, DfsError, ErrorCode, Tags, tags};
 use metadata_core::authz::{
-    AccessRequest, BucketChange, OpenTags, S3Action, ScopeRequest, Target, authorize, name_of_tags,
+    AccessRequest, BucketChange, OpenTags, S3Action, ScopeRequest, Target, authorize, copies_tags,
+    name_of_tags,
 };
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, FileView, UploadView};
@@ -127,7 +128,7 @@ impl Session {
         found: &FileView,
         row: &v1::VersionRow,
     ) -> Result<Option<Tags>, DfsError> {
-        if found.bucket.has_access_row && !row.sealed_tags.is_empty() {
+        if !row.sealed_tags.is_empty() && self.has_rules_in(&found.bucket) {
             let version = Target { version: Some(row), ..Target::file(&found.bucket, &found.file.key) };
             let request = AccessRequest::Target(version, S3Action::GetObjectTagging);
             if !authorize(kv, self.viewer()?, request)?.is_allowed() {
@@ -135,6 +136,24 @@ impl Session {
             }
         }
         tags_of(&self.parts().keyring, &found.bucket, row).map(Some)
+    }
+
+    fn has_rules_in(&self, bucket: &v1::BucketRow) -> bool {
+        self.viewer().map_or(bucket.has_access_row, |viewer| viewer.has_rules_in(bucket))
+    }
+
+    /// The tags that a copy of this version gets. None: it has some that may not go along.
+    pub(super) fn copied_tags(
+        &self,
+        kv: &dyn KvRead,
+        found: &FileView,
+        row: &v1::VersionRow,
+    ) -> Result<Option<Tags>, DfsError> {
+        let version = Target { version: Some(row), ..Target::file(&found.bucket, &found.file.key) };
+        if !row.sealed_tags.is_empty() && copies_tags(kv, self.viewer()?, version)? {
+            return tags_of(&self.parts().keyring, &found.bucket, row).map(Some);
+        }
+        self.visible_tags(kv, found, row)
     }
 
     /// Stat for somebody who wants to see the tags of a file, and perhaps may not read its content.
@@ -161,7 +180,7 @@ impl Session {
     ) -> Result<v1::BucketTags, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
         let view = self.view().await?;
-        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str())?;
+        let bucket = query::managed_bucket(&view, self.viewer()?, name.as_str(), "s3:GetBucketTagging")?;
         let sealed = query::bucket_tags(&view, bucket.id()?)?;
         let tags = open(&self.parts().keyring, &bucket, &sealed)?;
         Ok(v1::BucketTags { tags: tags.into_iter().collect(), position: view.position().0 })
@@ -172,7 +191,10 @@ impl Session {
         request: v1::SetBucketTagsRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        let (bucket, _) = self.bucket_to_change(&name, &[]).await?;
+        let viewer = self.viewer()?;
+        let (bucket, _) = self
+            .look_to_write(|view| query::bucket_to_set(view, viewer, name.as_str(), BucketChange::Tagging))
+            .await?;
         let given: Tags = request.tags.into_iter().collect();
         let covers = |change| self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), change));
         if let Err(refusal) = covers(BucketChange::Tagging) {

@@ -8,11 +8,11 @@ use dfs_proto::v1::AdmitRefusal;
 use dfs_proto::v1::admit_request::Shown;
 use dfs_types::ids::hex;
 use dfs_types::{ClusterId, CredentialId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::authz::{EVERYONE, Viewer};
+use metadata_core::authz::{EVERYONE, TicketScope, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use s3_protocol::post_policy::{self, PostPolicy};
-use s3_protocol::{S3Request, scope, sigv2, sigv4};
+use s3_protocol::{S3Request, iam, scope, sigv2, sigv4};
 use zeroize::Zeroizing;
 
 use super::facts::{facts, source};
@@ -210,10 +210,16 @@ fn ticket(
     read: &S3Request,
     request: &v1::AdmitRequest,
 ) -> Result<Issued, NoTicket> {
+    let mut scope = scope::scope(read).ok_or(AdmitRefusal::Malformed)?;
+    if viewer.has_policies()
+        && let Some(action) = read.operation().and_then(iam::ticket_action)
+    {
+        scope = TicketScope::from(scope).with_iam_action(action).to_wire();
+    }
     let mut claims = v1::TicketClaims {
         principal_id: viewer.row().principal_id.clone(),
         credential_id: viewer.credential().to_vec().into(),
-        scope: Some(scope::scope(read).ok_or(AdmitRefusal::Malformed)?),
+        scope: Some(scope),
         client_address: address_of(&request.client_address).map_or_else(Bytes::new, address_bytes),
         facts: Some(v1::RequestFacts {
             source: request.source.as_ref().map(source),
@@ -223,7 +229,7 @@ fn ticket(
     };
     let mut life_ms = scope::life_ms(read);
     if let Some(session) = session {
-        session.confine(viewer, read, &mut claims)?;
+        session.confine(kv, viewer, read, &mut claims)?;
         life_ms = life_ms.min(session.longest_ticket_ms(read));
     }
     let answer = v1::AdmitResponse {

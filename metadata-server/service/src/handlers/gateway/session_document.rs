@@ -60,7 +60,7 @@ fn statement(read: &SessionStatement) -> Result<Option<v1::PolicyStatement>, Dfs
 }
 
 /// The pattern in lower case. None: no request needs such an action.
-fn action(denies: bool, text: &str) -> Result<Option<String>, DfsError> {
+pub(crate) fn action(denies: bool, text: &str) -> Result<Option<String>, DfsError> {
     no_question_mark(text)?;
     let pattern = text.to_ascii_lowercase();
     if iam::actions().any(|known| fits(&pattern, &known.to_ascii_lowercase())) {
@@ -75,7 +75,7 @@ fn action(denies: bool, text: &str) -> Result<Option<String>, DfsError> {
     }
 }
 
-fn resource(text: &str) -> Result<String, DfsError> {
+pub(crate) fn resource(text: &str) -> Result<String, DfsError> {
     no_question_mark(text)?;
     check_variables(text)?;
     match text.splitn(6, ':').collect::<Vec<_>>()[..] {

@@ -100,6 +100,7 @@ impl TemporarySession {
     /// Refuses a request outside the session policy, and puts the policy into a ticket that is for a whole bucket.
     pub(super) fn confine(
         &self,
+        kv: &dyn KvRead,
         viewer: &Viewer,
         request: &S3Request,
         claims: &mut v1::TicketClaims,
@@ -118,11 +119,14 @@ impl TemporarySession {
                 return Err(denied(refusal.message));
             }
         }
-        if request.key.is_empty() {
-            let bound =
-                TicketScope::from(claims.scope.take().unwrap_or_default()).with_session_policy(policy);
-            claims.scope = Some(bound.to_wire());
+        let mut scope = TicketScope::from(claims.scope.take().unwrap_or_default());
+        if require_level(kv, RELEASE_0_12).is_ok() {
+            scope = scope.narrowed();
         }
+        if request.key.is_empty() {
+            scope = scope.with_session_policy(policy);
+        }
+        claims.scope = Some(scope.to_wire());
         Ok(())
     }
 

@@ -26,6 +26,9 @@ pub fn info(row: &v1::PrincipalRow, position: u64) -> v1::PrincipalInfo {
         position,
         group: row.group,
         disabled: row.disabled,
+        policies: row.attachments.iter().map(|attachment| attachment.name.clone()).collect(),
+        managed: row.managed,
+        aws_username: row.aws_username.clone(),
         ..Default::default()
     }
 }

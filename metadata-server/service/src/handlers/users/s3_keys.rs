@@ -10,13 +10,17 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::ids::{from_hex, hex};
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
-use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::apply::{RELEASE_0_9, RELEASE_0_12, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
+use server_kit::credentials::equal;
 use zeroize::Zeroizing;
 
 use super::api_keys::{NewKey, bucket_names, hide_request};
+use super::iam_document;
+use super::iam_policies::document_text;
 use super::root_key::RootKeyChange;
+use crate::handlers::gateway::decide::secret_of;
 use crate::pipeline::session::Session;
 
 /// The public half of an S3 key is this and the id of the credential, so nothing has to be looked up by another name.
@@ -78,17 +82,82 @@ fn info(
         actions: only.actions,
         position,
         restricted: row.restriction.is_some(),
+        document: document_text(only.iam_policy.as_deref()),
         key_prefix: only.key_prefix,
         root: row.imported.as_ref().is_some_and(|pair| pair.root),
     })
 }
 
 impl Session {
-    /// A repeated request gets the secret again, with any credential of its caller. So the id of the request is as good as
-    /// the secret, and is hidden like that of an API key.
     pub(crate) async fn create_s3_key(
         &self,
+        request: v1::CreateS3KeyRequest,
+    ) -> Result<v1::S3KeyInfo, DfsError> {
+        self.put_s3_key(request, None).await
+    }
+
+    pub(crate) async fn create_s3_key_with_policy(
+        &self,
+        request: v1::CreateS3KeyWithPolicyRequest,
+    ) -> Result<v1::S3KeyInfo, DfsError> {
+        let key = v1::CreateS3KeyRequest {
+            mutation: request.mutation,
+            user: request.user,
+            label: request.label,
+            lifetime_ms: request.lifetime_ms,
+            current: request.current,
+            imported_access_key: request.imported_access_key,
+            imported_secret_key: request.imported_secret_key,
+            ..Default::default()
+        };
+        self.put_s3_key(key, Some(iam_document::read(&request.document)?.content)).await
+    }
+
+    /// A new secret ends the key's sessions from AssumeRole. The same secret leaves them.
+    pub(crate) async fn replace_s3_key(
+        &self,
+        mut request: v1::ReplaceS3KeyRequest,
+    ) -> Result<v1::S3KeyInfo, DfsError> {
+        let secret_key = Zeroizing::new(std::mem::take(&mut request.imported_secret_key));
+        let access_key = request.imported_access_key;
+        let id = check_pair(&access_key, &secret_key)?;
+        let (view, keyring) = (self.view().await?, &self.parts().keyring);
+        let owner = self.credentials_owner(&view, &request.user)?;
+        let mut command = v1::ReplaceS3Key {
+            credential_id: id.to_vec().into(),
+            principal_id: owner.principal_id,
+            lifetime_ms: request.lifetime_ms,
+            iam_policy: match request.document.as_str() {
+                "" => None,
+                document => Some(iam_document::read(document)?.content),
+            },
+            ..Default::default()
+        };
+        let present = query::credential(&view, id)?.filter(|row| {
+            row.principal_id == command.principal_id && row.imported.as_ref().is_some_and(|pair| !pair.root)
+        });
+        let present = present.map(|row| secret_of(keyring, &row, &access_key)).transpose()?;
+        if !present.is_some_and(|present| equal(present.as_bytes(), secret_key.as_bytes())) {
+            let secret = keyring.draw();
+            let sealed_secret_key =
+                seal_secret_key(&secret, &access_key, &secret_key, keyring.entropy()).into();
+            command.imported = Some(v1::ImportedKeyPair { access_key, sealed_secret_key, root: false });
+            command.wrapped_secret = keyring.wrap_s3_secret(&id, &secret).into();
+        }
+        drop(view);
+        let result = self.propose(&request.mutation, Kind::ReplaceS3Key(command)).await?;
+        let view = self.local()?;
+        let row = query::credential(&view, id)?
+            .ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the S3 key was revoked again"))?;
+        info(&view, &row, &owner.name, result.position)
+    }
+
+    /// A repeated request gets the secret again, with any credential of its caller. So the id of the request is as good as
+    /// the secret, and is hidden like that of an API key.
+    async fn put_s3_key(
+        &self,
         mut request: v1::CreateS3KeyRequest,
+        policy: Option<v1::IamDocument>,
     ) -> Result<v1::S3KeyInfo, DfsError> {
         let current = Zeroizing::new(std::mem::take(&mut request.current));
         let secret_key = Zeroizing::new(std::mem::take(&mut request.imported_secret_key));
@@ -106,6 +175,10 @@ impl Session {
         }
         if !request.key_prefix.is_empty() {
             restriction.get_or_insert_default().key_prefix = request.key_prefix;
+        }
+        if let Some(policy) = policy {
+            require_level(&self.local()?, RELEASE_0_12)?;
+            restriction.get_or_insert_default().iam_policy = Some(Box::new(policy));
         }
         let mut root_password = None;
         if request.root {
