@@ -267,6 +267,11 @@ def walk(s3):
 def what_is_so_anyway(s3):
     rule = {**AES, "BucketKeyEnabled": True, "BlockedEncryptionTypes": {"EncryptionType": ["NONE"]}}
     s3.put_bucket_encryption(Bucket=BUCKET, ServerSideEncryptionConfiguration={"Rules": [rule]})
+    for enabled in (True, False):
+        # Terraform plans a change for as long as this differs from what it has set.
+        (shown,) = s3.get_bucket_encryption(Bucket=BUCKET)["ServerSideEncryptionConfiguration"]["Rules"]
+        assert shown["BucketKeyEnabled"] is enabled, shown
+        s3.delete_bucket_encryption(Bucket=BUCKET)
     s3.put_object(Bucket=BUCKET, Key="other", ObjectLockEventHold="OFF")
     s3.copy_object(Bucket=BUCKET, Key="copy", CopySource=f"{BUCKET}/other", AnnotationDirective="EXCLUDE")
     s3.create_bucket(Bucket="model-global", BucketNamespace="global")

@@ -91,9 +91,12 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
     match request.client().create_bucket(name, options).await {
         Ok(_) => {}
         Err(error) if error.code == ErrorCode::AlreadyExists => {
-            let Some(own) = find_own(request.client(), name).await? else {
+            let Some(own) = find_usable(request.client(), name).await? else {
                 return Err(S3Error::new("BucketAlreadyExists", "somebody else has a bucket with this name"));
             };
+            if own.owner != request.client().who_am_i().await?.principal_id {
+                return Err(already_usable());
+            }
             // Nobody shall believe that a public bucket is private now, or the other way round.
             let is_public = request.header("x-amz-acl").is_some_and(|list| list.starts_with("public-"));
             if own.public != is_public {
@@ -104,6 +107,12 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
             if region != FIRST_REGION || (object_lock.is_some() && own.object_lock.is_none()) {
                 return Err(S3Error::new("BucketAlreadyOwnedByYou", "you have this bucket already"));
             }
+        }
+        // Tools create a bucket before they upload to it, also with a key that is only for that bucket.
+        Err(error) if error.code == ErrorCode::PermissionDenied => {
+            return Err(find_usable(request.client(), name)
+                .await?
+                .map_or(error.into(), |_| already_usable()));
         }
         Err(error) => return Err(error.into()),
     }
@@ -149,13 +158,17 @@ fn is_host_name(name: &str) -> bool {
     name.parse::<std::net::Ipv4Addr>().is_err() && !name.contains(".-") && !name.contains("-.")
 }
 
-/// None: the bucket belongs to somebody else.
-async fn find_own(client: &Client, bucket: &str) -> Result<Option<Bucket>, S3Error> {
+fn already_usable() -> S3Error {
+    S3Error::new(
+        "BucketAlreadyOwnedByYou",
+        "the bucket exists already, and you may use it: nothing was changed",
+    )
+}
+
+/// The ticket of a CreateBucket shows a bucket only to those who may write in it or manage it.
+async fn find_usable(client: &Client, bucket: &str) -> Result<Option<Bucket>, S3Error> {
     match client.bucket(bucket).await {
-        Ok(bucket) => {
-            let me = client.who_am_i().await?.principal_id;
-            Ok(Some(bucket).filter(|bucket| bucket.owner == me))
-        }
+        Ok(bucket) => Ok(Some(bucket)),
         Err(error) if [ErrorCode::PermissionDenied, ErrorCode::BucketNotFound].contains(&error.code) => {
             Ok(None)
         }
@@ -188,10 +201,12 @@ pub async fn delete(request: &Request) -> Result<Response, S3Error> {
         // The trash is refused too below feature level 12, and where a policy decides for each key who may purge it.
         Err(error) if error.code == ErrorCode::BucketNotEmpty => {
             // If something is in the way, what is only kept for a while stays too.
-            match bucket.versioning() {
-                Versioning::Unspecified | Versioning::Off => no_files(client, name).await?,
-                Versioning::On | Versioning::Suspended => no_versions(client, name).await?,
-            }
+            let emptied = match bucket.versioning() {
+                Versioning::Unspecified | Versioning::Off => no_files(client, name).await,
+                Versioning::On | Versioning::Suspended => no_versions(client, name).await,
+            };
+            // A policy can allow deleting a bucket, and not listing it.
+            emptied.map_err(|error| if error.code() == "AccessDenied" { not_empty() } else { error })?;
             purge_deleted(client, name).await?;
             client.delete_bucket(name).await?;
         }

@@ -27,6 +27,7 @@ pub mod cors;
 mod customer_key;
 pub mod delete_many;
 pub(crate) mod empty_pages;
+mod encryption;
 pub mod error;
 mod health;
 pub mod kept_parts;
@@ -264,12 +265,9 @@ async fn run(operation: Operation, request: &Request, body: Body) -> Result<Resp
         Operation::GetBucketReplication => {
             absent::never_set(request, operation, "ReplicationConfigurationNotFoundError").await
         }
-        Operation::DeleteBucketEncryption | Operation::DeleteBucketReplication => {
-            absent::delete(request).await
-        }
-        Operation::GetBucketEncryption => {
-            absent::get(request, "ServerSideEncryptionConfiguration", absent::ENCRYPTED).await
-        }
-        Operation::PutBucketEncryption => absent::put_encryption(request, body).await,
+        Operation::DeleteBucketReplication => absent::delete(request).await,
+        Operation::GetBucketEncryption => encryption::get(request).await,
+        Operation::PutBucketEncryption => encryption::put(request, body).await,
+        Operation::DeleteBucketEncryption => encryption::delete(request).await,
     }
 }
