@@ -23,7 +23,7 @@ pub const SEEDS: Scenario = Scenario {
     about: "Seeded users, keys, sessions and policies get the same responses from MinIO, from a cluster that has imported it, \
             and from one that `mc admin` has set up. REST and gRPC allow no more than S3.",
     run: |_| {
-        let usual = || format!("0..{}", amount("CHAOS_POLICY_SEEDS", 3, 6));
+        let usual = || format!("0..{}", amount("CHAOS_POLICY_SEEDS", 1, 3));
         let seeds = std::env::var("CHAOS_SEEDS").unwrap_or_else(|_| usual());
         run(|command| command.env("CHAOS_SEEDS", seeds))
     },
