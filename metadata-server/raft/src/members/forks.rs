@@ -7,13 +7,16 @@
 //! Only applied entries count. Those were committed, so no crash and no election can make two of them differ.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use dfs_proto::history::skipped;
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode};
+use openraft::LogIdOptionExt as _;
+use tokio::time::timeout;
 use tonic::Status;
 
-use super::rollback_guard::{Acknowledged, Extent, is_covered};
+use super::rollback_guard::{Acknowledged, Extent, RollbackGuard, is_covered};
 use crate::network::hello::Greeter;
 use crate::recovery::fork_writes::{has_write_since_recovery, writes_after};
 use crate::storage::lineage::{applied_index, fork_point, is_superseded};
@@ -22,6 +25,8 @@ use crate::types::{AppendRequest, LogId, VoteRequest};
 
 /// Why a fenced member keeps its data. It is stored, so it must not change.
 pub const OUTLIVED_RECOVERY: &str = "took writes after a recovery had left it behind";
+/// Otherwise a member that went back keeps its data, and an operator sets it aside.
+const LAST_ENTRIES_APPLY_WITHIN: Duration = Duration::from_secs(10);
 
 /// A member's response to Hello.
 pub struct Greeting {
@@ -214,26 +219,13 @@ impl Greeter {
     /// A member that went back to when it was alone elects itself, and asks no other. It finds out from another leader,
     /// which shows that it has `acknowledged` an entry of the other side. Then it stops serving. It keeps its data if a user has written
     /// since.
-    pub async fn note_own_rollback(&self, leader: Option<&v1::Lineage>, acknowledged: Option<LogId>) {
+    pub fn note_own_rollback(&self, leader: Option<&v1::Lineage>, acknowledged: Option<LogId>) {
         let Some((leader, had)) = leader.filter(|leader| !leader.partial).zip(acknowledged) else { return };
         let after_index = fork_point(self.keys.state.lineage.lock().spans(), &leader.spans);
-        let (Some(index), guard) = (after_index.filter(|index| had.index > *index), &self.rollback_guard)
-        else {
-            return;
-        };
-        let why = format!("it had {had} of a group that goes on without it");
-        if guard.evidence.went_back().is_none() {
-            // From here on no write is acknowledged (`Consensus::propose`), so the log has all that were.
-            guard.note_went_back(why.clone()).await;
-            let writes = writes_after(guard, index).await;
-            tracing::error!(why, ?writes, "this member went back in time, and serves no more");
-        }
-        let extent = self.extent();
-        if extent.last.is_none_or(|last| last.index <= extent.applied) {
-            let writes = writes_after(guard, index).await;
-            if writes.count == 0 && !writes.incomplete {
-                guard.give_up_after_rollback(&why);
-            }
+        if let Some(index) = after_index.filter(|index| had.index > *index) {
+            // The leader may drop its call, and its later calls are refused before they get here.
+            let why = format!("it had {had} of a group that goes on without it");
+            tokio::spawn(give_way(self.rollback_guard.clone(), index, why));
         }
     }
 
@@ -247,5 +239,20 @@ impl Greeter {
             ));
         }
         Ok(())
+    }
+}
+
+/// Stops serving, and gives the data up unless a user has written after `index`.
+async fn give_way(guard: RollbackGuard, index: u64, why: String) {
+    // From here on no write is acknowledged (`Consensus::propose`), so the log has all that were.
+    guard.note_went_back(why.clone()).await;
+    // Writes are counted among the applied entries, and a tick may be under way.
+    let (end, mut progress) = (guard.log.bounds().last.next_index(), guard.progress.clone());
+    let applied = progress.wait_for(|now| now.applied.next_index() >= end);
+    let is_applied = timeout(LAST_ENTRIES_APPLY_WITHIN, applied).await.is_ok_and(|seen| seen.is_ok());
+    let writes = writes_after(&guard, index).await;
+    tracing::error!(why, ?writes, "this member went back in time, and serves no more");
+    if is_applied && writes.count == 0 && !writes.incomplete {
+        guard.give_up_after_rollback(&why);
     }
 }

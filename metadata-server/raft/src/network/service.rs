@@ -158,7 +158,7 @@ impl Local {
         if let Err(refusal) = self.greeter.admit_leader(message.lineage.as_ref(), &append.request) {
             let members = self.raft.metrics().borrow().membership_config.clone();
             if members.membership().voter_ids().eq([self.raft_id]) {
-                self.greeter.note_own_rollback(message.lineage.as_ref(), append.acknowledged).await;
+                self.greeter.note_own_rollback(message.lineage.as_ref(), append.acknowledged);
             }
             return Err(refusal);
         }

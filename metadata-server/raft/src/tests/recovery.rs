@@ -10,7 +10,7 @@ use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
 use super::group::{Group, PATIENCE, soon};
-use super::toy::tick;
+use super::toy::{APPLY_GATE, gated, tick};
 
 fn names(names: &[&str]) -> BTreeSet<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
@@ -188,15 +188,28 @@ async fn a_former_member_that_went_on_alone_ends_no_member() {
 /// It elects itself and forks. The others must not take it for the member with the newer state, and stop their writes.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_put_back_to_when_it_was_alone_stops_serving() {
-    put_back_to_when_it_was_alone(true).await;
+    let mut group = put_back_to_when_it_was_alone(true).await;
+    let_the_others_call(&mut group).await;
+    sleep(Duration::from_secs(1)).await;
+    assert!(!group.at("m1").has_given_up());
+    the_others_go_on(group).await;
 }
 
+/// Once it looked only at the first call of the others, and kept its data if a tick was under way just then.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn such_a_member_gives_its_data_up_if_no_user_has_written_since() {
-    put_back_to_when_it_was_alone(false).await;
+    let mut group = put_back_to_when_it_was_alone(false).await;
+    let (gate, member) = (APPLY_GATE.lock().await, group.at("m1").clone());
+    let ticking = tokio::spawn(async move { member.propose(gated(), soon()).await });
+    let_the_others_call(&mut group).await;
+    sleep(Duration::from_millis(300)).await;
+    drop(gate);
+    until(|| group.at("m1").has_given_up()).await;
+    assert!(ticking.await.unwrap().is_err());
+    the_others_go_on(group).await;
 }
 
-async fn put_back_to_when_it_was_alone(has_user_written: bool) {
+async fn put_back_to_when_it_was_alone(has_user_written: bool) -> Group {
     let mut group = Group::formed(&["m1"]).await;
     group.propose(tick(1)).await;
     let alone = group.copy_of_disk("m1").await;
@@ -221,16 +234,18 @@ async fn put_back_to_when_it_was_alone(has_user_written: bool) {
     let request_id = vec![7; if has_user_written { 16 } else { 0 }].into();
     let [put_bucket, _] = super::toy::bucket_life();
     group.propose(dfs_proto::v1::Command { request_id, ..put_bucket }).await;
+    group
+}
+
+async fn let_the_others_call(group: &mut Group) {
     group.start("m2").await;
     group.start("m3").await;
     until(|| group.at("m1").ensure_not_apart().is_err()).await;
     until(|| !group.at("m1").inner.local.greeter.rollback_guard.is_clear()).await;
     assert!(group.at("m1").propose(tick(1), soon()).await.is_err());
-    match has_user_written {
-        true => sleep(Duration::from_secs(1)).await,
-        false => until(|| group.at("m1").has_given_up()).await,
-    }
-    assert_eq!(group.at("m1").has_given_up(), !has_user_written);
+}
+
+async fn the_others_go_on(mut group: Group) {
     group.kill("m1").await;
     group.at(&group.leader().await).ensure_no_rollback().unwrap();
     assert_eq!(group.read_total().await, 3);

@@ -34,6 +34,14 @@ pub fn stored(bytes: usize) -> v1::Command {
     v1::Command { principal_id: vec![7; bytes].into(), ..tick(1) }
 }
 
+/// A tick that is applied only while no test holds [`APPLY_GATE`].
+pub fn gated() -> v1::Command {
+    tick(GATED_MILLIS)
+}
+
+const GATED_MILLIS: u64 = 1 << 40;
+pub static APPLY_GATE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 pub const BUCKET_KEY: &[u8] = b"the wrapped key of a bucket";
 
 /// Creates the bucket with [`BUCKET_KEY`], and deletes it.
@@ -135,6 +143,9 @@ impl Machine for Toy {
             let mut result = v1::CommandResult { position, ..Default::default() };
             match &command.kind {
                 Some(Kind::Tick(tick)) => {
+                    while tick.millis == GATED_MILLIS && APPLY_GATE.try_lock().is_err() {
+                        std::thread::sleep(std::time::Duration::from_millis(10));
+                    }
                     let sum = read_total(&overlay).map_err(|error| error.to_string())? + tick.millis;
                     overlay.put(Space::State, b"total".to_vec(), Bytes::copy_from_slice(&sum.to_be_bytes()));
                     result.count = sum;
