@@ -18,7 +18,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::bucket_policy::{Effect, Names, OneOrMany};
-use actions::{Actions, EVERY, Place};
+use actions::{Actions, EVERY, ResourceKind};
 pub use anonymous::anonymous_statement;
 use conditions::Conditions;
 pub use renames::Renames;
@@ -143,14 +143,16 @@ impl Statement {
         {
             return Ok(self.written(&[EVERY], &patterns, &conditions).into_iter().collect());
         }
-        let here = |place| actions.here(place, of_listings);
-        let mut of_buckets = here(Place::Bucket);
+        let here = |kind| actions.here(kind, of_listings);
+        let mut of_buckets = here(ResourceKind::Bucket);
         if resources.name_server() {
-            of_buckets.extend(here(Place::Server));
+            of_buckets.extend(here(ResourceKind::Server));
         }
-        for (place, patterns) in [(Place::Bucket, &resources.buckets), (Place::Object, &resources.objects)] {
+        for (kind, patterns) in
+            [(ResourceKind::Bucket, &resources.buckets), (ResourceKind::Object, &resources.objects)]
+        {
             if !patterns.is_empty() && !of_listings {
-                actions.note_parts(place, notes);
+                actions.note_parts(kind, notes);
             }
         }
         if !resources.buckets.is_empty() {
@@ -158,8 +160,8 @@ impl Statement {
         }
         let parts = [
             (of_buckets, resources.buckets.clone()),
-            (here(Place::Object), resources.objects.clone()),
-            (here(Place::Contents), resources.contents(self.denies())),
+            (here(ResourceKind::Object), resources.objects.clone()),
+            (here(ResourceKind::Contents), resources.contents(self.denies())),
         ];
         Ok(parts.iter().filter_map(|(names, patterns)| self.written(names, patterns, &conditions)).collect())
     }

@@ -10,7 +10,7 @@ pub(super) const LISTINGS: [&str; 3] = ["ListBucket", "ListBucketVersions", "Lis
 
 /// What the resource of an action names.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum ResourceKind {
     Server,
     Bucket,
     Object,
@@ -20,9 +20,9 @@ pub(super) enum Place {
 
 /// MinIO asks for these by the names that they have here.
 #[rustfmt::skip]
-const SAME: [(Place, &[&str]); 3] = [
-    (Place::Server, &["ListAllMyBuckets"]),
-    (Place::Bucket, &[
+const SAME: [(ResourceKind, &[&str]); 3] = [
+    (ResourceKind::Server, &["ListAllMyBuckets"]),
+    (ResourceKind::Bucket, &[
         "CreateBucket", "DeleteBucket", "ListBucket", "ListBucketVersions", "ListBucketMultipartUploads",
         "GetBucketLocation", "GetBucketVersioning", "PutBucketVersioning", "GetBucketTagging", "PutBucketTagging",
         "GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy", "GetBucketPolicyStatus",
@@ -30,37 +30,37 @@ const SAME: [(Place, &[&str]); 3] = [
         "PutLifecycleConfiguration", "GetBucketNotification", "PutBucketNotification", "GetEncryptionConfiguration",
         "PutEncryptionConfiguration", "GetBucketCors", "PutBucketCors",
     ]),
-    (Place::Object, &[
+    (ResourceKind::Object, &[
         "GetObject", "PutObject", "DeleteObject", "GetObjectTagging", "PutObjectTagging", "DeleteObjectTagging",
         "PutObjectRetention", "PutObjectLegalHold", "BypassGovernanceRetention",
     ]),
 ];
 /// MinIO asks for the last name where the first is needed here. It has no ACLs, and no settings that limit them.
-const CARRIED: [(&str, Place, &str); 13] = [
-    ("GetObjectVersion", Place::Object, "GetObject"),
-    ("DeleteObjectVersion", Place::Object, "DeleteObject"),
-    ("ListBucketVersions", Place::Bucket, "ListBucket"),
-    ("GetBucketAcl", Place::Bucket, "GetBucketPolicy"),
-    ("GetBucketWebsite", Place::Bucket, "GetBucketPolicy"),
-    ("GetBucketPublicAccessBlock", Place::Bucket, "GetBucketPolicy"),
-    ("GetBucketOwnershipControls", Place::Bucket, "GetBucketPolicy"),
-    ("GetObjectAcl", Place::Contents, "GetBucketPolicy"),
-    ("PutBucketAcl", Place::Bucket, "PutBucketPolicy"),
-    ("PutBucketWebsite", Place::Bucket, "PutBucketPolicy"),
-    ("PutBucketPublicAccessBlock", Place::Bucket, "PutBucketPolicy"),
-    ("PutBucketOwnershipControls", Place::Bucket, "PutBucketPolicy"),
-    ("PutObjectAcl", Place::Contents, "PutBucketPolicy"),
+const CARRIED: [(&str, ResourceKind, &str); 13] = [
+    ("GetObjectVersion", ResourceKind::Object, "GetObject"),
+    ("DeleteObjectVersion", ResourceKind::Object, "DeleteObject"),
+    ("ListBucketVersions", ResourceKind::Bucket, "ListBucket"),
+    ("GetBucketAcl", ResourceKind::Bucket, "GetBucketPolicy"),
+    ("GetBucketWebsite", ResourceKind::Bucket, "GetBucketPolicy"),
+    ("GetBucketPublicAccessBlock", ResourceKind::Bucket, "GetBucketPolicy"),
+    ("GetBucketOwnershipControls", ResourceKind::Bucket, "GetBucketPolicy"),
+    ("GetObjectAcl", ResourceKind::Contents, "GetBucketPolicy"),
+    ("PutBucketAcl", ResourceKind::Bucket, "PutBucketPolicy"),
+    ("PutBucketWebsite", ResourceKind::Bucket, "PutBucketPolicy"),
+    ("PutBucketPublicAccessBlock", ResourceKind::Bucket, "PutBucketPolicy"),
+    ("PutBucketOwnershipControls", ResourceKind::Bucket, "PutBucketPolicy"),
+    ("PutObjectAcl", ResourceKind::Contents, "PutBucketPolicy"),
 ];
 /// MinIO asks for the first name, and here the operation goes with the last.
-pub(super) const PARTS: [(&str, Place, &str); 8] = [
-    ("AbortMultipartUpload", Place::Object, "PutObject"),
-    ("ListMultipartUploadParts", Place::Object, "PutObject"),
-    ("GetObjectAttributes", Place::Object, "GetObject"),
-    ("GetObjectVersionAttributes", Place::Object, "GetObject"),
-    ("GetObjectRetention", Place::Object, "GetObject"),
-    ("GetObjectLegalHold", Place::Object, "GetObject"),
-    ("ListenBucketNotification", Place::Bucket, "ListBucket"),
-    ("DeleteBucketCors", Place::Bucket, "PutBucketCors"),
+pub(super) const PARTS: [(&str, ResourceKind, &str); 8] = [
+    ("AbortMultipartUpload", ResourceKind::Object, "PutObject"),
+    ("ListMultipartUploadParts", ResourceKind::Object, "PutObject"),
+    ("GetObjectAttributes", ResourceKind::Object, "GetObject"),
+    ("GetObjectVersionAttributes", ResourceKind::Object, "GetObject"),
+    ("GetObjectRetention", ResourceKind::Object, "GetObject"),
+    ("GetObjectLegalHold", ResourceKind::Object, "GetObject"),
+    ("ListenBucketNotification", ResourceKind::Bucket, "ListBucket"),
+    ("DeleteBucketCors", ResourceKind::Bucket, "PutBucketCors"),
 ];
 /// MinIO accepts these too. It never asks for them, or their operations do not exist here.
 #[rustfmt::skip]
@@ -126,10 +126,10 @@ impl<'s> Actions<'s> {
     }
 
     /// The names here.
-    pub fn here(&self, place: Place, only_listings: bool) -> Vec<&'static str> {
-        let same = SAME.iter().filter(|(of, _)| *of == place).flat_map(|(_, names)| names.iter().copied());
+    pub fn here(&self, kind: ResourceKind, only_listings: bool) -> Vec<&'static str> {
+        let same = SAME.iter().filter(|(of, _)| *of == kind).flat_map(|(_, names)| names.iter().copied());
         let mut found: Vec<&str> = same.filter(|action| self.has(action)).collect();
-        for (action, _, carrier) in CARRIED.into_iter().filter(|(_, of, _)| *of == place) {
+        for (action, _, carrier) in CARRIED.into_iter().filter(|(_, of, _)| *of == kind) {
             // MinIO looks at this name only in a Deny.
             let is_denied = self.denies && action == "DeleteObjectVersion" && self.has(action);
             if (self.has(carrier) || is_denied) && !found.contains(&action) {
@@ -141,9 +141,9 @@ impl<'s> Actions<'s> {
     }
 
     /// A Deny of a part is not widened: who forbids aborting an upload does not mean to forbid all writes.
-    pub fn note_parts(&self, place: Place, notes: &mut Vec<String>) {
+    pub fn note_parts(&self, kind: ResourceKind, notes: &mut Vec<String>) {
         for (part, of, whole) in PARTS {
-            if self.denies && of == place && self.has(part) && !self.has(whole) {
+            if self.denies && of == kind && self.has(part) && !self.has(whole) {
                 notes.push(format!("its Deny of s3:{part} has no effect: here s3:{whole} includes that"));
             }
         }

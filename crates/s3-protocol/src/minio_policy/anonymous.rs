@@ -7,7 +7,7 @@ use serde::Deserialize as _;
 use serde_json::{Value, json};
 
 use super::Statement;
-use super::actions::{Actions, EVERY, LISTINGS, PARTS, Place};
+use super::actions::{Actions, EVERY, LISTINGS, PARTS, ResourceKind};
 use super::conditions::{Conditions, USERNAME};
 use super::resources::{matches, patterns, remainders};
 
@@ -31,22 +31,22 @@ pub fn anonymous_statement(
 ) -> Result<Option<Value>, String> {
     let statement = Statement::deserialize(statement).map_err(|error| error.to_string())?;
     let actions = Actions::read(&statement, notes)?;
-    let (mut resources, mut places) = (Vec::new(), Vec::new());
+    let (mut resources, mut kinds) = (Vec::new(), Vec::new());
     for pattern in patterns(&statement, false, notes)? {
         if matches(&pattern, source) {
             resources.push(bucket.to_owned());
-            places.push(Place::Bucket);
+            kinds.push(ResourceKind::Bucket);
         }
         for key in remainders(&pattern, &format!("{source}/")).into_iter().filter(|key| !key.is_empty()) {
             resources.push(format!("{bucket}/{key}"));
-            places.push(Place::Object);
+            kinds.push(ResourceKind::Object);
         }
     }
     let Some(mut conditions) = Conditions::read(&statement, None, notes) else { return Ok(None) };
     let mut names = Vec::new();
-    for place in [Place::Bucket, Place::Object].into_iter().filter(|place| places.contains(place)) {
-        names.extend(actions.here(place, false));
-        actions.note_parts(place, notes);
+    for kind in [ResourceKind::Bucket, ResourceKind::Object].into_iter().filter(|kind| kinds.contains(kind)) {
+        names.extend(actions.here(kind, false));
+        actions.note_parts(kind, notes);
     }
     if statement.denies() {
         let of_listings = conditions.need_prefix();
@@ -60,8 +60,8 @@ pub fn anonymous_statement(
             );
         }
         names.retain(|name| ALLOWABLE.contains(name));
-        let is_carried = |(part, place, whole): &(&str, Place, &str)| {
-            *place == Place::Object && actions.has(part) && names.contains(whole)
+        let is_carried = |(part, kind, whole): &(&str, ResourceKind, &str)| {
+            *kind == ResourceKind::Object && actions.has(part) && names.contains(whole)
         };
         let parts = PARTS.into_iter().filter(is_carried).map(|(part, ..)| part);
         let parts: Vec<&str> = parts.filter(|part| *part != "GetObjectVersionAttributes").collect();
