@@ -50,7 +50,7 @@ pub(super) async fn narrow(client: &Client, plan: &IamPlan, remarks: &mut Remark
     Ok(())
 }
 
-/// Detaches what only allows, attaches what only denies, and ends memberships. The plan's new policies must exist.
+/// Detaches what only allows, attaches what only denies, and ends memberships that only allow. The plan's new policies must exist.
 pub(super) async fn take_rights(client: &Client, plan: &IamPlan) -> Result<(), CliError> {
     let groups = plan.groups.iter().filter(|one| one.exists).map(|one| (&one.name, &one.attachments));
     let users = plan.users.iter().filter(|one| one.here.is_some()).map(|one| (&one.name, &one.attachments));
@@ -122,17 +122,30 @@ async fn narrow_user(
         client.set_managed_user(&user.name, is_managed, Some(aws_username(user))).await?;
     }
     for key in user.account.keys.iter().filter(|key| key.exists) {
-        let (what, pair) =
-            (format!("key {}", key.access_key), (key.access_key.as_str(), key.secret_key.as_str()));
-        match client.replace_s3_key(&user.name, pair, lifetime_ms(key), &key.document).await {
-            Ok(_) => {}
-            Err(error) if error.code == ErrorCode::NotFound => remarks.note(what, ENDED_HERE),
-            Err(error) if error.reason() == "malformed_policy" => {
-                client.replace_s3_key(&user.name, pair, lifetime_ms(key), ALLOWS_NOTHING).await?;
-                remarks.leave_out(what, format!("may do nothing here: {}", error.message));
-            }
-            Err(error) => return Err(error.into()),
+        // Either policy could allow too much beside the user's other rights. `add_keys` gives it the new one.
+        let document = if key.replaces_policy { ALLOWS_NOTHING } else { &key.document };
+        replace_key(client, &user.name, key, document, remarks).await?;
+    }
+    Ok(())
+}
+
+async fn replace_key(
+    client: &Client,
+    user: &str,
+    key: &KeyPair,
+    document: &str,
+    remarks: &mut Remarks,
+) -> Result<(), CliError> {
+    let (what, pair) =
+        (format!("key {}", key.access_key), (key.access_key.as_str(), key.secret_key.as_str()));
+    match client.replace_s3_key(user, pair, lifetime_ms(key), document).await {
+        Ok(_) => {}
+        Err(error) if error.code == ErrorCode::NotFound => remarks.note(what, ENDED_HERE),
+        Err(error) if error.reason() == "malformed_policy" => {
+            client.replace_s3_key(user, pair, lifetime_ms(key), ALLOWS_NOTHING).await?;
+            remarks.leave_out(what, format!("may do nothing here: {}", error.message));
         }
+        Err(error) => return Err(error.into()),
     }
     Ok(())
 }
@@ -168,6 +181,9 @@ async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks)
     {
         client.set_membership(group, &user.name, true).await?;
     }
+    for group in &user.leaves_last {
+        client.set_membership(group, &user.name, false).await?;
+    }
     if user.here.as_ref().is_none_or(|here| !here.managed) {
         match client.set_managed_user(&user.name, true, Some(aws_username(user))).await {
             Ok(_) => {}
@@ -188,6 +204,9 @@ const ENDED_HERE: &str = "was imported before and has ended here, so it does not
 async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
     for key in std::mem::take(&mut user.account.keys) {
         if key.exists {
+            if key.replaces_policy {
+                replace_key(client, &user.name, &key, &key.document, remarks).await?;
+            }
             user.account.keys.push(key);
             continue;
         }

@@ -41,6 +41,8 @@ pub struct KeyPair {
     pub ended: Option<&'static str>,
     /// An earlier run has imported it.
     pub exists: bool,
+    /// It has another policy here, which limits the rights that its user has until the run has changed those.
+    pub replaces_policy: bool,
 }
 
 fn time(text: Option<&String>) -> u64 {
@@ -185,7 +187,7 @@ fn key_of(
         None => own_policy(access_key, service, renames, remarks),
     };
     let (access_key, secret_key) = (access_key.to_owned(), service.secret_key.0.clone());
-    Some(KeyPair { access_key, secret_key, expires_unix_ms, document, ended, exists: false })
+    Some(KeyPair { access_key, secret_key, expires_unix_ms, document, ended, ..KeyPair::default() })
 }
 
 /// Empty only if the export says that the key inherits.

@@ -58,7 +58,7 @@ impl Attachments {
                 changes.detach.push(name.clone());
                 changes.detach_first.push(name.clone());
                 remarks.note(what.clone(), format!("loses the policy {name}, which it lacks at the source"));
-            } else if may_add {
+            } else if may_add || policies.gains_allow(name, remarks) {
                 changes.detach.push(name.clone());
                 let why = format!("loses the policy {name} with its Deny, even if it was attached here");
                 remarks.note(what.clone(), why);

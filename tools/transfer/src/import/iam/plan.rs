@@ -37,6 +37,8 @@ pub struct PlannedUser {
     /// The imported groups that it is in afterwards.
     pub groups: Vec<String>,
     pub leaves: Vec<String>,
+    /// Groups with a Deny, which limits the user until it has its new policies and groups.
+    pub leaves_last: Vec<String>,
     pub attachments: Attachments,
     /// No run has given it policies. So it is new, or has its rights from shares and compiled statements.
     is_fresh: bool,
@@ -186,6 +188,7 @@ impl<'p> Planner<'p> {
                 .iter()
                 .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and loses its rights here")));
             remarks.note(what, replacement(key, info));
+            key.replaces_policy = !info.document.is_empty() && key.document != info.document;
             here = directory.principals.iter().find(|user| user.name == info.user);
             true
         });
@@ -255,7 +258,11 @@ impl<'p> Planner<'p> {
                     may_add |= user.is_fresh;
                     members.push(user);
                 } else {
-                    user.leaves.push(group.name.clone());
+                    let denies = group.policies.iter().any(|name| self.policies.stored_effects(name).denies);
+                    let leaves = if denies { &mut user.leaves_last } else { &mut user.leaves };
+                    leaves.push(group.name.clone());
+                    // Leaving is a change at the source too.
+                    user.account.changed_unix_ms = user.account.changed_unix_ms.max(account.changed_unix_ms);
                     self.remarks.note(
                         what,
                         format!("leaves the group {}, which gives it nothing at the source", group.name),

@@ -142,6 +142,17 @@ impl<'p> Policies<'p> {
         effects(self.earlier.get(name).map(|one| one.statements.as_slice()).unwrap_or_default())
     }
 
+    /// Whether this run gives an earlier policy an Allow that it lacks now.
+    pub fn gains_allow(&mut self, name: &str, remarks: &mut Remarks) -> bool {
+        let source = self.earlier.get(name).map(|one| one.source.clone());
+        let Some(source) = source.filter(|source| self.export.policies.contains_key(source)) else {
+            return false;
+        };
+        self.plan(&source, true, remarks);
+        let (new, stored) = (&self.planned[&source], &self.earlier[name].statements);
+        new.name == name && !new.is_edited && new.allowed().any(|one| !stored.contains(one))
+    }
+
     /// The names here of at most `room` policies that say what all of `sources` say.
     pub fn attach(&mut self, sources: &[String], room: usize, remarks: &mut Remarks) -> Vec<String> {
         let (single, merged) =

@@ -254,6 +254,41 @@ fn a_member_who_has_left_or_is_locked_out_loses_the_group() {
     assert_eq!(left_out(&plan(&files, &here).1), ["group team"]);
 }
 
+/// Ann's own policy has an Allow and a Deny, and so stays unless there is a reason to detach it. `team` only denies.
+fn with_limits() -> Value {
+    let mut files = with_team();
+    files["policies"]["p"] = policy(&["Allow GetObject photos/*", "Deny GetObject photos/a"]);
+    files["policies"]["q"] = policy(&["Deny GetObject photos/secret/*"]);
+    files
+}
+
+#[test]
+fn who_leaves_a_group_keeps_its_deny_longest_and_no_allow_that_it_limited() {
+    let (mut files, here) = (with_limits(), imported(&with_limits()));
+    files["user_mappings"] = json!({});
+    files["groups"]["team"] = json!({"status": "enabled", "members": [], "updatedAt": LATER});
+    let user = plan(&files, &here).0.users.remove(0);
+    assert_eq!(changes(&user.attachments), "-p");
+    assert_eq!((user.leaves, user.leaves_last), (vec![], vec!["team".to_owned()]));
+}
+
+#[test]
+fn a_policy_does_not_stay_for_its_deny_if_it_gains_an_allow() {
+    let (mut files, here) = (with_limits(), imported(&with_limits()));
+    files["user_mappings"] = json!({});
+    assert_eq!(changes(&plan(&files, &here).0.users[0].attachments), "");
+    files["policies"]["p"] = policy(&["Allow * *"]);
+    assert_eq!(changes(&plan(&files, &here).0.users[0].attachments), "-p");
+}
+
+#[test]
+fn a_key_loses_its_policy_only_after_its_user_has_changed() {
+    let mut here = imported(&with_team());
+    assert!(!plan(&with_team(), &here).0.users[0].account.keys[0].replaces_policy);
+    here.keys.get_mut("ann").unwrap().document = policy(&["Allow GetObject photos/a"]).to_string();
+    assert!(plan(&with_team(), &here).0.users[0].account.keys[0].replaces_policy);
+}
+
 #[test]
 fn a_policy_that_was_edited_here_stays() {
     let (mut files, mut here) = (with_team(), imported(&with_team()));
