@@ -166,8 +166,11 @@ def missing_key(case: Case) -> bool:
         # A copy looks at its source first, which tells a reader no more than GetObject does.
         telling = ["ListObjectsV2", *(["GetObject"] if call.name == "CopyObject" else [])]
         return any(case.minio_allows(name, bucket, key) for name in telling)
-    # MinIO reads an object's tags before it authorizes a call on them, and so tells any caller.
-    tells_all = call.name.endswith("ObjectTagging") and case.old.missing
+    if "trashed" in call.options and case.old.missing:
+        # MinIO has no trash, and so no version of that number for any caller.
+        return case.new.denied
+    # MinIO reads an object's tags or retention before it authorizes a change of them, and so tells any caller.
+    tells_all = call.name.endswith(("ObjectTagging", "PutObjectRetention")) and case.old.missing
     return tells_all and case.new.denied and not case.minio_allows("ListObjectsV2", bucket, key)
 
 
