@@ -391,6 +391,17 @@ def a_second_run_restores_and_takes_over_nothing():
     assert reads("reader", "own", "file")
 
 
+def a_user_whose_keys_were_revoked_does_not_return():
+    dfsctl("s3key revoke picky --user picky")
+    dfsctl("user disable picky")
+    mc("admin", "user", "svcacct", "add", "old", "picky", "--access-key", "leaked", "--secret-key", secret("leaked"))
+    export_again()
+    before = users()
+    assert left_out(report_of("finish --yes", code=1)) == ["user picky"]
+    assert users() == before
+    refused("InvalidAccessKeyId", client(GATEWAY_FILE, "leaked").get_object, Bucket="logs", Key="ann/file")
+
+
 class TakeName(Rule):
     """Between the plan and the copy of `raced`, eve makes a bucket of that name."""
 
@@ -417,4 +428,5 @@ with proxy.faults(WITH_CORS, WITH_BLOCK):
 policies_reach_later_buckets_and_outlast_the_bucket_policy()
 a_second_run_follows_the_source()
 a_second_run_restores_and_takes_over_nothing()
+a_user_whose_keys_were_revoked_does_not_return()
 a_name_that_is_taken_after_the_plan_is_refused()

@@ -6,6 +6,7 @@
 use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions, v1};
 use dfs_types::limits::MAX_CREDENTIAL_LIFETIME_MS;
 use dfs_types::{Clock as _, Step, SystemClock};
+use s3_protocol::minio_admin::valid_name;
 use tool_kit::CliError;
 
 use crate::import::iam::{ALLOWS_NOTHING, Attachments, Directory, IamPlan, KeyPair, PlannedUser};
@@ -201,7 +202,23 @@ async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks)
 
 const ENDED_HERE: &str = "was imported before and has ended here, so it does not come back";
 
+/// An earlier run has imported this user, and only a live key could tell who that is here. It may have been disabled or removed,
+/// so no second user takes its place.
+fn name_lost_user(user: &PlannedUser, keys: usize, remarks: &mut Remarks) {
+    let (what, first_name) = (format!("user {}", user.account.source), valid_name(&user.account.source));
+    if user.name != first_name {
+        let why = format!(
+            "was imported before, and none of its imported keys is left. So its changes and new keys do not arrive: see whether \
+             `dfsctl user show {first_name}` has the rights that it should"
+        );
+        remarks.leave_out(what, why);
+    } else if keys > 1 {
+        remarks.leave_out(what, "was removed here, so its service accounts are not imported");
+    }
+}
+
 async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
+    let count = user.account.keys.len();
     for key in std::mem::take(&mut user.account.keys) {
         if key.exists {
             if key.replaces_policy {
@@ -226,7 +243,14 @@ async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks
         let what = format!("key {}", key.access_key);
         match created {
             Ok(_) => user.account.keys.push(key),
-            Err(error) if error.code == ErrorCode::AlreadyExists => remarks.note(what, ENDED_HERE),
+            Err(error) if error.code == ErrorCode::AlreadyExists => {
+                remarks.note(what, ENDED_HERE);
+                // A user's own key is its first, so no other has been made yet.
+                if user.here.is_none() && key.access_key == user.account.source {
+                    name_lost_user(user, count, remarks);
+                    break;
+                }
+            }
             Err(error) if matches!(error.code, ErrorCode::InvalidArgument | ErrorCode::LimitExceeded) => {
                 remarks.leave_out(what, error.message);
             }

@@ -147,16 +147,18 @@ impl PlannedUser {
     }
 }
 
-/// What a run does to a key that is here. The cluster does not show a secret, so any secret may differ.
-fn replacement(key: &KeyPair, here: &S3KeyInfo) -> String {
+/// What a run does to a key that is here. The cluster does not show a secret, so one note stands for all secrets.
+fn note_replacement(key: &KeyPair, here: &S3KeyInfo, remarks: &mut Remarks) {
+    const EFFECT: &str = "from the export, which undoes any change that was made here";
+    remarks.note("each key that is here".to_owned(), format!("gets its secret {EFFECT}"));
     let is_moved = key.expires_unix_ms.unwrap_or(0).abs_diff(here.expires_unix_ms) > EXPIRY_SLACK_MS;
     let parts = match (is_moved, key.document != here.document) {
-        (false, false) => "secret",
-        (true, false) => "secret and expiry",
-        (false, true) => "secret and policy",
-        (true, true) => "secret, expiry and policy",
+        (false, false) => return,
+        (true, false) => "expiry",
+        (false, true) => "policy",
+        (true, true) => "expiry and policy",
     };
-    format!("gets its {parts} from the export, which undoes a change that was made here")
+    remarks.note(format!("key {}", key.access_key), format!("gets its {parts} {EFFECT}"));
 }
 
 impl<'p> Planner<'p> {
@@ -187,7 +189,7 @@ impl<'p> Planner<'p> {
             key.ended
                 .iter()
                 .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and loses its rights here")));
-            remarks.note(what, replacement(key, info));
+            note_replacement(key, info, remarks);
             key.replaces_policy = !info.document.is_empty() && key.document != info.document;
             here = directory.principals.iter().find(|user| user.name == info.user);
             true
@@ -315,7 +317,7 @@ impl<'p> Planner<'p> {
                 && !export.service_accounts.contains_key(access_key)
             {
                 let why = format!(
-                    "has ended at the source, and still works here: revoke it among the S3 keys of {}",
+                    "has ended at the source, and still works here: `dfsctl s3key revoke {access_key} --user {}` ends it",
                     info.user
                 );
                 self.remarks.leave_out(format!("key {access_key}"), why);

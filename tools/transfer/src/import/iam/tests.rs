@@ -212,9 +212,12 @@ fn a_later_run_names_what_it_may_undo() {
     here.keys.get_mut("ann").unwrap().document = ALLOWS_NOTHING.to_owned();
     files["user_mappings"]["ann"]["updatedAt"] = json!(LATER);
     let notes = plan(&files, &here).1.notes;
-    for start in
-        ["gets its secret and policy", "gets the policy p, even if", "loses the policy no with its Deny"]
-    {
+    for start in [
+        "gets its secret",
+        "gets its policy",
+        "gets the policy p, even if",
+        "loses the policy no with its Deny",
+    ] {
         assert!(notes.iter().any(|note| note.why.starts_with(start)), "{start}: {notes:?}");
     }
 }
