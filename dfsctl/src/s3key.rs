@@ -58,7 +58,7 @@ enum S3KeyCommand {
     },
     /// End an S3 key at once, on all servers
     Revoke {
-        /// The id or the label that `dfsctl s3key ls` shows
+        /// The id, the access key or the label that `dfsctl s3key ls` shows
         key: String,
         /// Whose key it is, if not yours (administrators only)
         #[arg(long)]
@@ -140,7 +140,12 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
         }
         S3KeyCommand::Revoke { key, user } => {
             let keys = client.s3_keys(user.as_deref().unwrap_or_default()).await?;
-            let found = find(keys.iter().map(common).collect(), &key, "S3 key", "s3key")?;
+            // A label wins, so that no script revokes another key than before.
+            let is_label = keys.iter().any(|one| one.label == key);
+            let found = match keys.iter().find(|one| !is_label && one.access_key == key) {
+                Some(one) => common(one),
+                None => find(keys.iter().map(common).collect(), &key, "S3 key", "s3key")?,
+            };
             revoke(&found, &client, context).await
         }
     }

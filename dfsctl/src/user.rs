@@ -245,6 +245,11 @@ async fn remove(
     context: &Context,
 ) -> Result<(), CliError> {
     let plan = match client.principal(name).await {
+        Ok(found) if found.group && !found.policies.is_empty() => format!(
+            "This will remove the group {name}, and end what is shared with it. Its members lose the policies {}, so a Deny \
+             in those does not limit them any more.",
+            found.policies.join(", ")
+        ),
         Ok(found) if found.group => {
             format!("This will remove the group {name}, and end what is shared with it.")
         }
