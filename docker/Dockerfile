@@ -129,6 +129,12 @@ FROM base AS server
 USER 0
 # A new volume takes this mode, so it works with any --user. Keys and metadata in it are private to that user.
 RUN chmod 1777 /data
+# Compose files for MinIO check its health with `mc ready` or curl, and their other services wait for that. A script answers both.
+RUN printf '%s\n' '#!/bin/sh' \
+      'case "${0##*/} $*" in "mc ready "* | "curl "*/minio/health/*) exec dfsctl serve --check ;; esac' \
+      'echo "error: in this image, ${0##*/} only answers health checks that were written for MinIO" >&2' \
+      'exit 127' >/usr/local/bin/mc \
+ && chmod 755 /usr/local/bin/mc && ln /usr/local/bin/mc /usr/local/bin/curl
 USER 10001:10001
 COPY --from=binaries /out/ /usr/local/bin/
 # The health check and `docker exec dfsctl` find the server by a note in the state folder. /dev/shm is writable even with --read-only.

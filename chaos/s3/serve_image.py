@@ -23,6 +23,8 @@ COMPOSE = TOP / "chaos/serve/compose-for-minio.yaml"
 SIZE = 100_000_000
 USER, PASSWORD = "ann", secrets.token_hex(12)
 SUBNET = "10.89.7"
+# The other usual health check of MinIO.
+CURL_CHECK = ["curl", "-f", "http://localhost:9000/minio/health/live"]
 # Make a bucket, put a file, and write the object to standard output.
 CLIENTS = {
     "aws": ("s3 mb s3://{}", "s3 cp file s3://{}/file", "s3 cp s3://{}/file -"),
@@ -153,10 +155,13 @@ def with_plain_http(podman, tools):
 
 def run_options(service):
     """What Compose makes of a service. It needs a Docker engine, so podman gets these options instead."""
-    assert set(service) <= {"image", "command", "entrypoint", "environment", "ports", "volumes", "depends_on"}
+    known = {"image", "command", "entrypoint", "environment", "ports", "volumes", "depends_on", "healthcheck"}
+    assert set(service) <= known
     options = [f"--env={name}={value}" for name, value in service["environment"].items()]
     options += [f"--publish={ports}" for ports in service.get("ports", [])]
     options += [f"--volume={volume}" for volume in service.get("volumes", [])]
+    if "healthcheck" in service:
+        options.append(f"--health-cmd={json.dumps(service['healthcheck']['test'])}")
     if "entrypoint" in service:
         options.append(f"--entrypoint={json.dumps(service['entrypoint'])}")
     command = shlex.split(service["command"]) if isinstance(service["command"], str) else service["command"]
@@ -168,6 +173,8 @@ def with_compose_file_for_minio(podman, tools):
     changes = yaml.safe_load(re.search(r"^ +image: .*\n +command: .*", PAGE.read_text(), re.M)[0])
     run_in_network = ["run", "--pull", "never", "--network", podman.network]
     podman(*run_in_network, "-d", "--name", "dfs", "--ip", f"{SUBNET}.13", *run_options(services["minio"] | changes))
+    until("a healthy service", lambda: podman("healthcheck", "run", "dfs", check=False).returncode == 0)
+    podman("exec", "dfs", *CURL_CHECK)
     # No registry is within reach, so the image of mc is the base image with the pinned program.
     podman("tag", BASE_IMAGE, services["setup"]["image"])
     setup = ["--rm", "--timeout=180", f"--add-host=minio:{SUBNET}.13", f"--volume={tools / 'mc'}:/usr/bin/mc:ro"]
@@ -184,6 +191,8 @@ def without_server(podman):
     idle = ["--network", "none", "--entrypoint", "sleep", documented("run")[-1], "600"]
     podman("run", "--pull", "never", "-d", "--name", "dfs", *idle)
     assert podman("healthcheck", "run", "dfs", check=False).returncode == 1, "healthy without a server"
+    for check in (["mc", "ready", "local"], CURL_CHECK, ["mc", "mb", "local/uploads"]):
+        assert podman("exec", "dfs", *check, check=False).returncode, f"{check} works without a server"
 
 
 def main():

@@ -9,9 +9,11 @@ services:
       MINIO_ROOT_PASSWORD: seven-ripe-quinces
     ports: ["9000:9000", "9001:9001"]
     volumes: ["minio-data:/data"]
+    healthcheck:
+      test: [CMD, mc, ready, local]
   setup:
     image: minio/mc
-    depends_on: [minio]
+    depends_on: {minio: {condition: service_healthy}}
     environment:
       ROOT_PASSWORD: seven-ripe-quinces
       MC_UPDATE: "off"
