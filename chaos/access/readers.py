@@ -5,7 +5,7 @@ After each step the users and an anonymous caller try the keys and versions, and
 
 1. A reader gains a token only if it is written or moved where they may read, if its place is shared with them, or if a
    question names them. Undo, a restore and a save of a draft give none by themselves. Revoking takes all. A CID is
-   served while a publication reaches it and its version is kept, and no longer. Only new content publishes itself.
+   served while a publication reaches it and its version is kept, and no longer. Only a new put publishes itself.
 2. A token vanishes only if a step deletes or overwrites its file by name, or restores to a time before it was written.
    Emptying the trash takes no version of a live file.
 

@@ -40,8 +40,11 @@ class Publications:
         return {one.cid for one in self.all if one.place.endswith("/")}
 
     def note(self, verb, words, outcome, after):
+        # `add` also puts anew the files that have not changed.
+        added = {words[0] + name: after.live[words[0] + name] for name in words[1]} if verb == "add" else {}
         if self.bucket.is_publishing:
-            self.all += [Publication(cid_of(token), key, {token}, False) for key, token in outcome.written.items()]
+            written = outcome.written | added
+            self.all += [Publication(cid_of(token), key, {token}, False) for key, token in written.items()]
         if outcome.cid:
             places = [words[0] + name for name in words[1]] if verb == "add" else words
             self.all.append(Publication(outcome.cid, words[0], set().union(*map(after.current, places))))
