@@ -74,8 +74,12 @@ class Twin(FileSteps):
         moved = self.disk.inode(places[0].local, follow=False) if action is calls.rename else None
         self.reveal(*places[bool(moved and moved.is_folder) :])
         remote, local = [place.remote for place in places], [place.local for place in places]
+        replaced = self.disk.inode(places[1].local, follow=False) if moved and moved.is_folder else None
         with self.names_change():
             is_done = self.both(action, [*remote, *arguments], [*local, *arguments])
+            if is_done and moved and replaced:
+                # The marker of the empty folder under the new name stays.
+                moved.has_marker |= replaced.has_marker
         if moved and moved.creator and moved.has_name and self.disk.lacks_marker(moved.path.parent):
             self.commit_creation(moved)
         if moved and moved.is_contested:
