@@ -24,6 +24,8 @@ SCALE = float(os.environ.get("SCALE") or "1")
 LARGE_MIB, LISTED, UNPACKED, SYNCED = (max(1, round(count * SCALE)) for count in (256, 10_000, 2_000, 400))
 # A change that is not seen after this many seconds has no figure.
 CHANGE_PATIENCE = 10
+# One read takes under a second, and single passes differ by a fifth.
+READ_PASSES = 5
 NATIVE = "dfsctl put, get, watch"
 
 WRITE, READ = f"write {LARGE_MIB} MiB, MiB/s", f"read {LARGE_MIB} MiB, MiB/s"
@@ -142,6 +144,12 @@ def make_inputs(work: Path, clusters: list[Distribute]) -> None:
     long("tar", "-C", work, "-cf", work / "small.tar", "small")
 
 
+def read_rate(client: Client, key: str, copy: Path) -> float:
+    copy.unlink(missing_ok=True)
+    with client.mounted() as point:
+        return LARGE_MIB / seconds(lambda: long("cp", point / key, copy))
+
+
 def measure(client: Client, work: Path, own: str) -> Column:
     """Works in the new folder `own` of the bucket."""
     column: Column = {}
@@ -155,8 +163,8 @@ def measure(client: Client, work: Path, own: str) -> Column:
         column[WRITE] = LARGE_MIB / seconds(lambda: long("cp", large, point / own), client.settle)
         unpack: list[str | Path] = ["tar", "-C", point / own, "--no-same-owner", "-xf", work / "small.tar"]
         column[UNPACK] = UNPACKED / seconds(lambda: long(*unpack), client.settle)
+    column[READ] = statistics.median(read_rate(client, f"{own}/large", copy) for _ in range(READ_PASSES))
     with client.mounted() as point:
-        column[READ] = LARGE_MIB / seconds(lambda: long("cp", point / own / "large", copy))
         names = os.listdir(work / "small")
         equal = filecmp.cmpfiles(work / "small", point / own / "small", names, shallow=False)[0]
         if not filecmp.cmp(large, copy, shallow=False) or len(equal) != UNPACKED:
