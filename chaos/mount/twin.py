@@ -19,7 +19,7 @@ These are all the leniencies:
   later edit may have overwritten are not owed.
 - A chmod waits in the draft of its mount, and begins one while the file's creator has it open and empty, which it is
   until another mount's first write is committed. If two mounts change the file meanwhile, each mode that it has had is
-  right.
+  right. If the draft loses, its mode goes to the conflict copy, and the file keeps that of its committed content.
 - A held directory may give ESTALE once another client has renamed or removed it. If it or a folder around it has no
   marker, any change of names by another client is enough. Such a folder goes when dfsctl takes its last file.
 - A file without a name may give ESTALE if the bucket has no trash, or that was emptied. Its locks may fail or not.

@@ -202,7 +202,8 @@ class Checks:
                 kind = "copied bytes are lost" if is_copied else "a write is lost"
                 kind += ", after a lock on a truncated file" * inode.is_locked_empty
                 self.faults.setdefault(kind, f"{path} has {content}, its copies {inode.copies}, not {inode.past[-1]}")
-            if set(content) & set(inode.past[-1]) - {calls.HOLE}:
+            is_mode_in_copy = inode.has_drafted_mode and inode.copies and content == inode.past[inode.committed]
+            if set(content) & set(inode.past[-1]) - {calls.HOLE} and not is_mode_in_copy:
                 self.check_mode(inode, mode, "a contested file")
             if path in found:
                 inode.adopt(content, mode)
