@@ -160,8 +160,6 @@ def run_options(service):
     options = [f"--env={name}={value}" for name, value in service["environment"].items()]
     options += [f"--publish={ports}" for ports in service.get("ports", [])]
     options += [f"--volume={volume}" for volume in service.get("volumes", [])]
-    if "healthcheck" in service:
-        options.append(f"--health-cmd={json.dumps(service['healthcheck']['test'])}")
     if "entrypoint" in service:
         options.append(f"--entrypoint={json.dumps(service['entrypoint'])}")
     command = shlex.split(service["command"]) if isinstance(service["command"], str) else service["command"]
@@ -173,7 +171,8 @@ def with_compose_file_for_minio(podman, tools):
     changes = yaml.safe_load(re.search(r"^ +image: .*\n +command: .*", PAGE.read_text(), re.M)[0])
     run_in_network = ["run", "--pull", "never", "--network", podman.network]
     podman(*run_in_network, "-d", "--name", "dfs", "--ip", f"{SUBNET}.13", *run_options(services["minio"] | changes))
-    until("a healthy service", lambda: podman("healthcheck", "run", "dfs", check=False).returncode == 0)
+    _, *health_check = services["minio"]["healthcheck"]["test"]
+    until("a healthy service", lambda: podman("exec", "dfs", *health_check, check=False).returncode == 0)
     podman("exec", "dfs", *CURL_CHECK)
     # No registry is within reach, so the image of mc is the base image with the pinned program.
     podman("tag", BASE_IMAGE, services["setup"]["image"])
