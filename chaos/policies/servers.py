@@ -16,7 +16,7 @@ from pathlib import Path
 from accounts import name_of
 from botocore.credentials import Credentials
 from calls import ADMIN, Call
-from helpers import DFSCTL, checked, dfsctl, result_of, run, until
+from helpers import DFSCTL, checked, result_of, run, until
 from wire import ADDRESS, Request, Response, send
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -88,17 +88,33 @@ class Server:
 class Cluster(Server):
     """A `dfsctl serve`, whose folder has its name."""
 
-    def __init__(self, name: str, port: int) -> None:
-        super().__init__(name, port)
-        self.folder = Path(name, "metadata").resolve()
+    def __init__(self, name: str, ports: Iterator[int], variables: dict[str, str], stack: contextlib.ExitStack) -> None:
+        """`stack` stops it."""
+        super().__init__(name, next(ports))
+        self.folder, self.log = Path(name, "metadata").resolve(), f"{name}.log"
+        self.line = f"serve {name} --plain-http --listen {ADDRESS} --s3-port {self.port}"
+        self.line += f" --console-port {next(ports)} --web-port {next(ports)}"
+        self.variables, self.stack = variables, stack.enter_context(contextlib.ExitStack())
+        self.program = DFSCTL
         self.live_keys: dict[str, str] = {}
         """The parent of each service account."""
+
+    def start(self, program: str) -> tuple[subprocess.Popen[bytes], str, str]:
+        """Returns what to wait for."""
+        self.program = program
+        return self.stack.enter_context(running(program, self.line, self.variables, self.log)), self.log, "Ready."
+
+    def restart(self, program: str) -> None:
+        self.stack.close()
+        wait_for(*self.start(program))
 
     def dfsctl(self, line: str, user: str = "", code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """As the administrator, or as a user who has an API key."""
         config = self.folder / f"{user or 'dfsctl'}.toml"
         variables = os.environ | {"DFSCTL_CONFIG": str(config), "XDG_STATE_HOME": f"{os.getcwd()}/{self.name}.state"}
-        done: subprocess.CompletedProcess[str] = dfsctl(f"--output json {line}", code=code, env=variables, timeout=300)
+        command = [self.program, "--output", "json", *shlex.split(line)]
+        done: subprocess.CompletedProcess[str]
+        done = checked(*command, code=code, text=True, env=variables, stdin=subprocess.DEVNULL, timeout=300)
         return done
 
     def mc(self, line: str) -> subprocess.CompletedProcess[str]:
@@ -139,24 +155,21 @@ class Cluster(Server):
 
 
 @contextlib.contextmanager
-def own_servers(names: list[str]) -> Iterator[tuple[Server, list[Cluster]]]:
+def own_servers(names: list[str], dfsctl: str = DFSCTL) -> Iterator[tuple[Server, list[Cluster]]]:
     """Starts MinIO and these clusters, and enters an empty folder, in which minio.env has MinIO's root key."""
     with contextlib.ExitStack() as stack:
         folder = stack.enter_context(tempfile.TemporaryDirectory(prefix="chaos-", ignore_cleanup_errors=True))
         stack.enter_context(contextlib.chdir(folder))
         ports = iter(free_ports(1 + 3 * len(names)))
-        minio, clusters = Server("MinIO", next(ports)), [Cluster(name, next(ports)) for name in names]
         root = {"MINIO_ROOT_USER": "root", "MINIO_ROOT_PASSWORD": secret("root"), "HOME": folder}
+        minio = Server("MinIO", next(ports))
+        clusters = [Cluster(name, ports, os.environ | root, stack) for name in names]
         # MINIO_CI_CD lets it use the root disk, and reserve less memory.
         variables = root | QUIET | {"MINIO_CI_CD": "on"}
         line = f"server --address {minio.endpoint} data"
         process = stack.enter_context(running(program("minio", "chaos/s3/minio.txt"), line, variables, "minio.log"))
         starts = [(process, "minio.log", f"API: http://{minio.endpoint}")]
-        for cluster in clusters:
-            line = f"serve {cluster.name} --plain-http --listen {ADDRESS} --s3-port {cluster.port}"
-            line += f" --console-port {next(ports)} --web-port {next(ports)}"
-            log = f"{cluster.name}.log"
-            starts.append((stack.enter_context(running(DFSCTL, line, os.environ | root, log)), log, "Ready."))
+        starts += [cluster.start(dfsctl) for cluster in clusters]
         for start in starts:
             wait_for(*start)
         until("MinIO's first response", lambda: minio.send(Call("root", "ListBuckets")).allowed)

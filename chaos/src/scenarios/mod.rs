@@ -233,6 +233,7 @@ pub const SCENARIOS: &[Scenario] = &[
     readers::POLICY_GUIDE,
     minio_rights::CASES,
     minio_rights::SEEDS,
+    minio_rights::UPGRADE,
     clones::CLONE_AS_OF,
     gateway_operation::GATEWAY_OPERATION,
     check_config::CHECK_CONFIG,
