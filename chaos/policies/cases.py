@@ -59,6 +59,13 @@ NAMED = [
     user-1 CreateBucket plain/
     """,
     """
+    Allow Action=s3:PutObjectLegalHold Resource=locked/*
+    root PutObject locked/b/x body=22
+    root PutObject locked/b/x body=23
+    user-1 PutObjectLegalHold locked/b/x status=ON version=0
+    differs older lock: user-1 PutObjectLegalHold locked/b/x status=ON version=1
+    """,
+    """
     Allow Action=s3:ListBucket Resource=plain
     differs missing key: user-1 GetObject plain/top
     user-1 GetObject versioned/top
@@ -95,6 +102,7 @@ NAMED = [
     user-1 GetObject plain/b/x
     key-1 PutObject plain/a/y body=8
     differs anonymous upload: anonymous PutObject plain/a/y body=20000
+    differs anonymous upload: anonymous PutObject plain/a/y body=9 x-amz-acl=public-read
     differs anonymous copy: anonymous CopyObject plain/a/y x-amz-copy-source=plain/a/x
     root DeleteBucketPolicy plain/
     mc anonymous set download ALIAS/versioned

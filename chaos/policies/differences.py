@@ -123,22 +123,23 @@ def binding_bucket_policy(case: Case) -> bool:
             if (bucket := resource.partition("/")[0]) not in case.unedited
         )
     buckets = {call.bucket, call.source[0]} - {""}
-    if call.name == "ListBuckets":
-        buckets = set(case.result(case.new)) - set(case.result(case.old))
     allows = [one for bucket in buckets for one in witness.bucket_statements(bucket, "Allow")]
     if not allows or witness.accounts.user(call.caller) == "root" or call.writes and case.old.allowed:
         return False
+    uploads = {"Action": ["s3:ListBucketMultipartUploads"]}
+    allows += [one | uploads for one in allows if "s3:ListBucket" in one["Action"] and "Condition" not in one]
     with witness.lending(allows):
         return case.is_settled_by(call.caller)
 
 
 def bucket_list(case: Case) -> bool:
-    if case.call.name != "ListBuckets" or not case.new.allowed:
+    if case.call.name != "ListBuckets" or not case.new.allowed or empty_bucket_list(case):
         return False
     old, new = set(case.result(case.old)), set(case.result(case.new))
+    new -= {bucket for bucket in new - old if case.witness.bucket_statements(bucket, "Allow")}
     # Without s3:ListAllMyBuckets, MinIO lists the buckets that allow one of these.
     listing = ("ListObjectsV2", "GetBucketLocation")
-    return new < old and not any(case.minio_allows(name, bucket) for bucket in old - new for name in listing)
+    return new <= old and not any(case.minio_allows(name, bucket) for bucket in old - new for name in listing)
 
 
 def empty_bucket_list(case: Case) -> bool:
@@ -151,7 +152,10 @@ def existing_bucket(case: Case) -> bool:
     # A right that everybody has does not count.
     if case.call.caller == "anonymous" or case.witness.is_lending:
         return False
-    return any(case.minio_allows("CreateMultipartUpload", case.call.bucket, key) for key in KEYS)
+    bucket, statements = case.call.bucket, case.witness.accounts.statements(case.call.caller)
+    # A Deny of all keys does not change the response, which tells no more than the Allow does.
+    is_named = any("Allow" in case.effects(statements, "PutObject", f"{bucket}/{key}") for key in KEYS)
+    return is_named or any(case.minio_allows("CreateMultipartUpload", bucket, key) for key in KEYS)
 
 
 def public_bucket(case: Case) -> bool:
@@ -170,14 +174,14 @@ def missing_key(case: Case) -> bool:
         # MinIO has no trash, and so no version of that number for any caller.
         return case.new.denied
     # MinIO reads an object's tags or retention before it authorizes a change of them, and so tells any caller.
-    tells_all = call.name.endswith(("ObjectTagging", "PutObjectRetention")) and case.old.missing
-    return tells_all and case.new.denied and not case.minio_allows("ListObjectsV2", bucket, key)
+    return call.name.endswith(("ObjectTagging", "PutObjectRetention")) and case.old.missing and case.new.denied
 
 
 def anonymous_upload(case: Case) -> bool:
     call = case.call
     is_large = call.size > ANONYMOUS_UPLOAD_BYTES or call.name in ("CreateMultipartUpload", "ListMultipartUploads")
-    return call.caller == "anonymous" and is_large and case.old.allowed
+    is_published = call.options.get("x-amz-acl") == "public-read" and case.is_less
+    return call.caller == "anonymous" and (is_large or is_published) and case.old.allowed
 
 
 def anonymous_copy(case: Case) -> bool:
@@ -212,6 +216,12 @@ def version_list(case: Case) -> bool:
     )
 
 
+def older_lock(case: Case) -> bool:
+    call = case.call
+    is_of_older = call.name in ("PutObjectLegalHold", "PutObjectRetention") and call.options.get("version") == "1"
+    return is_of_older and case.is_less and not case.minio_allows("GetObject", call.bucket, call.key)
+
+
 def session_policy(case: Case) -> bool:
     """The cluster must answer as the session's user is answered, unless the document refuses the call at AWS."""
     call, accounts = case.call, case.witness.accounts
@@ -233,6 +243,7 @@ def session_allows(case: Case, statements: list[Statement]) -> bool:
     needed += ["GetObject"] if call.name == "GetObjectAttributes" else []
     needed += ["PutObjectTagging"] if "x-amz-tagging" in call.options else []
     needed += ["PutObjectAcl"] if call.options.get("x-amz-acl") == "public-read" else []
+    needed += ["BypassGovernanceRetention"] if "x-amz-bypass-governance-retention" in call.options else []
     needs = [*((name, resource) for name in needed), *sources]
     is_denied = "Deny" in case.effects(statements, plain, resource)
     return not is_denied and all(case.effects(statements, *need) == {"Allow"} for need in needs)
@@ -265,17 +276,17 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "grammar": grammar,
     # Some operations go with the right to put, get or list.
     "parts": parts,
-    # ListAllMyBuckets adds no bucket.
+    # ListAllMyBuckets adds no bucket, and a public one may be listed in spite of a Deny.
     "bucket list": bucket_list,
     # ListBuckets is never refused.
     "empty bucket list": empty_bucket_list,
-    # Who may write there needs no s3:CreateBucket.
+    # Whom an Allow lets write there needs no s3:CreateBucket.
     "existing bucket": existing_bucket,
     # Its owner cannot create it again as a private one.
     "public bucket": public_bucket,
     # Who may list can tell it from a forbidden key.
     "missing key": missing_key,
-    # It has at most 16 KiB, and so no parts.
+    # It has at most 16 KiB, and so no parts. It cannot ask for a public ACL.
     "anonymous upload": anonymous_upload,
     # A copy must be signed.
     "anonymous copy": anonymous_copy,
@@ -287,9 +298,11 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "administration": administration,
     # A Deny of either ListBucket or ListBucketVersions stops it.
     "version list": version_list,
+    # The lock of an older version is changed only by who may read that version.
+    "older lock": older_lock,
     # It is not translated.
     "session policy": session_policy,
-    # It binds signed callers too.
+    # It binds signed callers too, and its ListBucket includes unfinished uploads.
     "bucket policy": binding_bucket_policy,
 }
 

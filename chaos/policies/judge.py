@@ -46,7 +46,7 @@ class Judge:
         hidden = frozenset(key for bucket, key in self.diverged if bucket == call.bucket)
         for leg, new, version in zip(self.legs, responses[1:], versions[1:], strict=True):
             self.compare(leg, Case(call, responses[0], new, witness, leg.name, frozenset(leg.unedited), hidden))
-            self.compare_interfaces(leg, call, new, version)
+            self.compare_interfaces(leg, witness, new, version)
             if call.name == "CreateBucket" and new.code == "OK" and self.accounts.user(call.caller) != "root":
                 leg.ignoring_acls.add(call.bucket)
             if call.options.get("x-amz-acl") == "public-read" and new.allowed:
@@ -68,7 +68,12 @@ class Judge:
 
     def mc(self, line: str) -> None:
         """A line of `mc admin`, or one that edits the policy of the bucket in its last word."""
-        old, *others = (server.mc(line) for server in self.servers)
+        old = self.minio.mc(line)
+        if "user does not exist" in old.stderr:
+            # MinIO changes no attachment of a disabled user.
+            self.counts["skipped"] += 1
+            return
+        others = [leg.cluster.mc(line) for leg in self.legs]
         bucket = line.split()[-1].split("/")[1] if line.startswith("mc anonymous") else ""
         self.note_edit(bucket)
         if not old.returncode:
@@ -119,18 +124,22 @@ class Judge:
             ]
             self.report(leg.name, kind_of(case, leg.cluster), f"{case.call}: {', '.join(said)}", case.call)
 
-    def compare_interfaces(self, leg: Leg, call: Call, s3: Response, version: str | None) -> None:
-        user = name_of(call.caller)
+    def compare_interfaces(self, leg: Leg, witness: Witness, s3: Response, version: str | None) -> None:
+        call, user = witness.call, name_of(witness.call.caller)
         # Tags, ACLs and locks in headers need rights that the other requests do not need.
         has_more = any(name.startswith("x-amz-") and name != "x-amz-copy-source" for name in call.options)
         if user not in leg.users or has_more or version == "null":
             return
+        # The response to a HEAD does not tell a denial from a former secret.
+        if call.name == "HeadObject" and s3.denied:
+            s3 = leg.cluster.send(replace(call, name="GetObject"), version)
         for interface in (leg.rest, leg.grpc):
             if call.name == "ListBuckets" and s3.allowed and "from" not in call.options:
-                # These interfaces show each bucket that an Allow names.
+                # These interfaces show each bucket that an Allow names, and public ones.
                 allows = [one for one in self.accounts.statements(user) if one["Effect"] == "Allow"]
                 unlisted = set(interface.buckets(user)) - set(call.result(s3))
-                if more := [bucket for bucket in unlisted if not any(names_bucket(one, bucket) for one in allows)]:
+                unnamed = [bucket for bucket in unlisted if not any(names_bucket(one, bucket) for one in allows)]
+                if more := [bucket for bucket in unnamed if not witness.bucket_statements(bucket, "Allow")]:
                     self.report(leg.name, f"{interface.name} allows more: ListBuckets", f"{call}: {more}", call)
             elif s3.denied and (is_allowed := interface.allows(call, version)) is not None:
                 self.counts[f"denied and sent to {interface.name}"] += 1
