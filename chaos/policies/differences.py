@@ -153,8 +153,9 @@ def existing_bucket(case: Case) -> bool:
     if case.call.caller == "anonymous" or case.witness.is_lending:
         return False
     bucket, statements = case.call.bucket, case.witness.accounts.statements(case.call.caller)
-    # A Deny of all keys does not change the response, which tells no more than the Allow does.
-    is_named = any("Allow" in case.effects(statements, "PutObject", f"{bucket}/{key}") for key in KEYS)
+    # Neither a condition nor a Deny changes the response, which tells no more than the Allow does.
+    plain = [{name: part for name, part in one.items() if name != "Condition"} for one in statements]
+    is_named = any("Allow" in case.effects(plain, "PutObject", f"{bucket}/{key}") for key in KEYS)
     return is_named or any(case.minio_allows("CreateMultipartUpload", bucket, key) for key in KEYS)
 
 

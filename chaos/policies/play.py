@@ -16,6 +16,7 @@ from differences import OWNERS_TRASH
 from documents import append_statement
 from judge import Judge
 from names import IMPORTED, USERS
+from objects import MARKER, contents, history
 from servers import own_servers, write_credentials
 
 
@@ -92,7 +93,10 @@ class Player:
             self.judge.call(Call.parse(step))
 
     def prepare(self, step: str) -> None:
-        """Before the switch, every step must succeed."""
+        """Before the switch, every step must succeed. A delete that would add a second marker is left out."""
+        if is_call(step) and (call := Call.parse(step)).name == "DeleteObject":
+            if contents(history(self.judge.minio, call.bucket, call.key))[:1] == [MARKER]:
+                return
         for server in [self.judge.minio] if step.startswith("mc admin cluster") else self.set_up:
             if is_call(step):
                 response = server.send(Call.parse(step))
