@@ -1,36 +1,16 @@
 """`dfsctl serve` on ext4 file systems that die: each call fails from then on, and what was not synced is gone."""
 
-import fcntl
 import os
 import shutil
-import struct
 from pathlib import Path
 
 from helpers import dfsctl, dfsctl_json, run, until
-from served import S3_ERRORS, Ledger, Server, refused, run_cases, serve, servers, voters
+from served import S3_ERRORS, Ledger, Server, insert_new, kill, refused, run_cases, serve, servers, unmount, voters
 
-SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 NO_FINDINGS = {"ok": True, "problems": [], "warnings": []}
 
 os.environ.update(DFS_NODE_HEARTBEAT_MS="300", DFS_NODE_SUSPECT_MS="2500", DFS_NODE_DOWN_MS="4000")
 os.environ.update(DFS_REPAIR_DELAY_MS="500")
-
-
-def insert_new(disk, size="2G"):
-    Path(disk).mkdir(exist_ok=True)
-    Path(f"{disk}.img").unlink(missing_ok=True)
-    run("mkfs.ext4", "-q", "-m0", f"{disk}.img", size)
-    run("mount", "-o", "loop", f"{disk}.img", disk)
-
-
-def kill(disk):
-    folder = os.open(disk, os.O_RDONLY)
-    fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
-    os.close(folder)
-
-
-def unmount(disk):
-    until(f"serve to let go of {disk}", lambda: run("umount", disk) == b"", tolerated=AssertionError)
 
 
 def await_repair(disk, members):

@@ -1,8 +1,10 @@
 """A `dfsctl serve` on its default ports, and a ledger of what it has acknowledged. The scripts run in namespaces."""
 
+import fcntl
 import hashlib
 import os
 import signal
+import struct
 import subprocess
 import threading
 from contextlib import contextmanager, suppress
@@ -14,6 +16,7 @@ from s3_helpers import connect
 
 BUCKET = "files"
 S3_ERRORS = (botocore.exceptions.BotoCoreError, botocore.exceptions.ClientError)
+SHUTDOWN, WITHOUT_FLUSH = 0x8004587D, 2
 
 run("ip", "link", "set", "lo", "up")
 os.environ["DFS_BUCKETS"] = BUCKET
@@ -62,6 +65,24 @@ def refused(line, text, code=4):
 def voters():
     members = dfsctl_json("cluster members ls", code=None).get("members", [])
     return {member["name"]: member["address"] for member in members if member["voter"] and member["reachable"]}
+
+
+def insert_new(disk, size="2G"):
+    Path(disk).mkdir(exist_ok=True)
+    Path(f"{disk}.img").unlink(missing_ok=True)
+    run("mkfs.ext4", "-q", "-m0", f"{disk}.img", size)
+    run("mount", "-o", "loop", f"{disk}.img", disk)
+
+
+def kill(disk):
+    """Each call to this ext4 file system fails from now on, and what was not synced is gone."""
+    folder = os.open(disk, os.O_RDONLY)
+    fcntl.ioctl(folder, SHUTDOWN, struct.pack("I", WITHOUT_FLUSH))
+    os.close(folder)
+
+
+def unmount(disk):
+    until(f"serve to let go of {disk}", lambda: run("umount", disk) == b"", tolerated=AssertionError)
 
 
 class Ledger:
