@@ -7,13 +7,13 @@ use clap::{Subcommand, ValueEnum};
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
 use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
+use dfsctl_kit::erasure_choice::ErasureChoice;
 use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::access_level::{Share, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
-use crate::erasure_choice::ErasureChoice;
 use crate::file::lock;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
@@ -271,30 +271,11 @@ impl Settings {
         is_final.then(|| format!("This will give {name} locks ({rule}). Locks and versioning then stay on."))
     }
 
-    /// The cluster takes any number of copies, because more chunk servers may come. Those who may not look at the nodes
-    /// hear nothing.
     async fn note_too_few_nodes(&self, client: &Client, bucket: &v1::Bucket, context: &Context) {
-        if self.copies.is_none() {
-            return;
-        }
-        let Ok(list) = client.nodes().await else { return };
-        let is_up = |node: &&v1::NodeInfo| matches!(node.state(), v1::NodeState::Up | v1::NodeState::Suspect);
-        let up = list.nodes.iter().filter(is_up).count();
-        if let Some(text) = too_few_nodes(Policy::resolved(bucket.policy), up) {
-            context.output.note(text);
+        if self.copies.is_some() {
+            bucket_conversion::note_too_few_nodes(client, bucket.policy, context).await;
         }
     }
-}
-
-/// What follows if so many chunk servers are up. `None` if they are enough.
-fn too_few_nodes(policy: Policy, up: usize) -> Option<String> {
-    let (target, min_ack) = (policy.target as usize, policy.min_ack as usize);
-    let follows = if up < min_ack {
-        format!("a file of more than 16 KiB can only be put when {min_ack} are up, or with a lower --min-ack")
-    } else {
-        "files lack copies until there are more".to_owned()
-    };
-    (up < target).then(|| format!("{target} copies are wanted, and {up} chunk servers are up: {follows}"))
 }
 
 pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliError> {
@@ -633,14 +614,5 @@ mod tests {
         assert!(bucket(true, true).unwrap().contains("photos IS PUBLIC"));
         assert!(bucket(false, true).unwrap().contains("PUBLIC FILES"));
         assert_eq!(bucket(false, false), None);
-    }
-
-    /// Five copies on three nodes were taken without a word, and then no large file could be put.
-    #[test]
-    fn more_copies_than_nodes_are_remarked_on() {
-        let says = |target, min_ack, up| too_few_nodes(Policy { target, min_ack }, up);
-        assert_eq!((says(3, 2, 3), says(1, 1, 1)), (None, None));
-        assert!(says(5, 4, 3).unwrap().contains("when 4 are up"));
-        assert!(says(5, 3, 3).unwrap().contains("lack copies until there are more"));
     }
 }

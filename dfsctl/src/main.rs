@@ -11,7 +11,6 @@ mod command_groups;
 mod context_command;
 mod cors;
 mod curl;
-mod erasure_choice;
 mod examples;
 mod explain;
 mod file;

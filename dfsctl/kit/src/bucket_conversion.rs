@@ -17,7 +17,7 @@ const STALLED: Duration = Duration::from_secs(60);
 const PARTS_TO_SHOW: usize = 8;
 
 /// `4+2` or `3 copies`.
-fn redundancy(policy: Option<v1::Policy>) -> String {
+pub fn redundancy(policy: Option<v1::Policy>) -> String {
     match (policy.and_then(|policy| policy.erasure()), Policy::resolved(policy).target) {
         (Some(code), _) => code.to_string(),
         (None, 1) => "1 copy".to_owned(),
@@ -29,6 +29,27 @@ pub fn warn(estimate: Option<&v1::PolicyEstimate>, context: &Context) {
     for warning in estimate.into_iter().flat_map(|estimate| &estimate.warnings) {
         context.output.note(format::printable(warning));
     }
+}
+
+/// The cluster takes any number of copies, because more chunk servers may come. Those who may not look at the nodes hear nothing.
+pub async fn note_too_few_nodes(client: &Client, policy: Option<v1::Policy>, context: &Context) {
+    let Ok(list) = client.nodes().await else { return };
+    let is_up = |node: &&v1::NodeInfo| matches!(node.state(), v1::NodeState::Up | v1::NodeState::Suspect);
+    let up = list.nodes.iter().filter(is_up).count();
+    if let Some(text) = too_few_nodes(Policy::resolved(policy), up) {
+        context.output.note(text);
+    }
+}
+
+/// What follows if so many chunk servers are up. `None` if they are enough.
+fn too_few_nodes(policy: Policy, up: usize) -> Option<String> {
+    let (target, min_ack) = (policy.target as usize, policy.min_ack as usize);
+    let follows = if up < min_ack {
+        format!("a file of more than 16 KiB can only be put when {min_ack} are up, or with a lower --min-ack")
+    } else {
+        "files lack copies until there are more".to_owned()
+    };
+    (up < target).then(|| format!("{target} copies are wanted, and {up} chunk servers are up: {follows}"))
 }
 
 pub fn show_estimate(name: &str, estimate: &v1::PolicyEstimate, context: &Context) -> Result<(), CliError> {
@@ -202,5 +223,19 @@ fn stalled(name: &str, progress: &str, obstacles: &[String]) -> CliError {
             "the setting is changed, and the conversion goes on once it can: `dfsctl bucket show {name}`"
         )),
         advice: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Five copies on three nodes were taken without a word, and then no large file could be put.
+    #[test]
+    fn more_copies_than_nodes_are_remarked_on() {
+        let says = |target, min_ack, up| too_few_nodes(Policy { target, min_ack }, up);
+        assert_eq!((says(3, 2, 3), says(1, 1, 1)), (None, None));
+        assert!(says(5, 4, 3).unwrap().contains("when 4 are up"));
+        assert!(says(5, 3, 3).unwrap().contains("lack copies until there are more"));
     }
 }

@@ -3,6 +3,7 @@
 pub mod bucket_conversion;
 pub mod context;
 pub mod countdown;
+pub mod erasure_choice;
 pub mod expiry;
 pub mod flag_values;
 pub mod held_revocation;

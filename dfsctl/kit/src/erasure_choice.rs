@@ -8,7 +8,7 @@ use dfs_client::{Client, ErasureCode, ErrorCode, v1};
 use crate::{CliError, Context};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ErasureChoice {
+pub enum ErasureChoice {
     Exactly(ErasureCode),
     /// `EC:M`. The code is the widest that it can become, with 2M data shards: 1.5 times the size.
     UpTo(ErasureCode),
