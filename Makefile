@@ -107,6 +107,10 @@ bench-peers: $(if $(DFS_BIN_DIR),,build) ## S3 beside MinIO and SeaweedFS; write
 bench-mount: $(if $(DFS_BIN_DIR),,build) ## the mount beside s3fs, rclone and weed mount; writes its tables of performance.md (SCALE=)
 	@scripts/bench-mount.sh
 
+.PHONY: bench-disks
+bench-disks: $(if $(DFS_BIN_DIR),,build) ## 3 to 12 slow disks beside MinIO; writes its tables of performance.md (root; ROWS=, BEFORE=, PEERS=)
+	@scripts/bench-disks.sh
+
 .PHONY: docker-up docker-down docker-test k8s-check k8s-test
 docker-up: ## images and a cluster of containers, a file in and out; needs only Docker (IPFS=1: with a bridge to IPFS)
 	@scripts/docker.sh up

@@ -5,14 +5,12 @@ Clients reach all of them over TLS, and all encrypt at rest.
 
 import contextlib
 import http.client
-import os
-import signal
 import subprocess
 from pathlib import Path
 
 from results import MINIO, MINIO_MD5, SEAWEEDFS
 from s3 import S3, read_env
-from servers import ADDRESS, Certificate, MinIO, MinIOWithMD5, SeaweedFS, System, Target, output, settings
+from servers import ADDRESS, Argument, Certificate, MinIO, MinIOWithMD5, SeaweedFS, System, Target, output, settings
 
 
 class Serve(System):
@@ -29,13 +27,13 @@ class Serve(System):
 
     def start(self) -> list[Target]:
         ports = ["--s3-port", str(self.port), "--web-port", str(self.port + 1), "--console-port", str(self.port + 2)]
-        self.spawn("serve", [self.programs / "dfsctl", "serve", *ports, "data"])
+        self.spawn("serve", [self.programs / "dfsctl", "serve", *ports, *self.folders()])
         lines = {
             "AWS_ENDPOINT_URL": f"https://127.0.0.1:{self.port}",
             "AWS_REGION": "us-east-1",
             "AWS_ACCESS_KEY_ID": self.access_key,
             "AWS_SECRET_ACCESS_KEY": self.secret_key,
-            "AWS_CA_BUNDLE": str(self.folder / "data/metadata/ca.pem"),
+            "AWS_CA_BUNDLE": str(self.home() / "ca.pem"),
             "BENCH_OVERHEAD": "1",
             "BENCH_LOCAL_SHARE": "1",
         }
@@ -43,6 +41,13 @@ class Serve(System):
         file.write_text("".join(f"export {name}={value}\n" for name, value in lines.items()))
         self.wait_for("the bucket", lambda: makes_bucket(file))
         return [Target(file, self.pids())]
+
+    def folders(self) -> list[Argument]:
+        return ["data"]
+
+    def home(self) -> Path:
+        """Where ca.pem and dfsctl.toml will be."""
+        return self.folder / "data/metadata"
 
     def servers(self) -> dict[int, str]:
         """The children of `dfsctl serve`: their programs by process id."""
@@ -63,11 +68,7 @@ class Serve(System):
     def stop(self) -> None:
         servers = self.servers()
         super().stop()
-        for pid in servers:
-            # They are orphans now, and so children of this process, which is the first of its PID namespace.
-            with contextlib.suppress(ProcessLookupError, ChildProcessError):
-                os.kill(pid, signal.SIGKILL)
-                os.waitpid(pid, 0)
+        self.reap(servers)
 
     def version(self) -> str:
         return output([self.programs / "dfsctl", "--version"], self.env).split()[1]

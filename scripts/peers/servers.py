@@ -15,7 +15,7 @@ import ssl
 import subprocess
 import time
 import urllib.request
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -110,6 +110,14 @@ class System:
         for child in self.children.values():
             child.kill()
             child.wait()
+
+    @staticmethod
+    def reap(orphans: Iterable[int]) -> None:
+        """Orphans are children of this process, which is the first of its PID namespace."""
+        for pid in orphans:
+            with contextlib.suppress(ProcessLookupError, ChildProcessError):
+                os.kill(pid, signal.SIGKILL)
+                os.waitpid(pid, 0)
 
     def spawn(self, name: str, command: Sequence[Argument]) -> Path:
         log = self.folder / f"{name}.log"
@@ -380,11 +388,7 @@ class Distribute(System):
 
     def stop(self) -> None:
         super().stop()
-        for pid in self.detached():
-            # They are orphans of `dev up`, and so children of this process, which is the first of its PID namespace.
-            with contextlib.suppress(ProcessLookupError, ChildProcessError):
-                os.kill(pid, signal.SIGKILL)
-                os.waitpid(pid, 0)
+        self.reap(self.detached())
 
     def version(self) -> str:
         return self.dfsctl("--version").split()[1]
