@@ -265,4 +265,5 @@ cases! {
     get_file_access: GetFileAccessRequest, See, |t| { file: t.x() };
     set_file_access: SetFileAccessRequest, Manage, |t| { mutation: mutation(), file: t.x() };
     forbid_strangers: ForbidStrangersRequest, Admin, |t| { mutation: mutation(), forbidden: false };
+    set_default_redundancy: SetDefaultRedundancyRequest, Admin, |t| { mutation: mutation() };
 }

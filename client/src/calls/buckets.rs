@@ -69,6 +69,18 @@ impl Client {
         with_its_options(bucket, &options)
     }
 
+    /// Chooses the copies or the erasure code of new buckets that name no policy. None: one copy for each disk, up to three. No
+    /// bucket changes. [`Self::status`] shows the default. Only for administrators.
+    ///
+    /// # Errors
+    /// `failed_precondition` below feature level 12, and if the chunk servers cannot place the code.
+    pub async fn set_default_redundancy(
+        &self,
+        policy: Option<v1::Policy>,
+    ) -> Result<v1::SetDefaultRedundancyResponse> {
+        self.change(|mutation| v1::SetDefaultRedundancyRequest { mutation: Some(mutation), policy }).await
+    }
+
     /// Stores S3's `BucketKeyEnabled`, which is only shown.
     ///
     /// # Errors

@@ -20,6 +20,8 @@ const MAX_DATA_SHARDS_WITH_ONE_PARITY: u32 = 4;
 /// From so many disks on, three of them fail together often enough to plan for it.
 const MANY_DISKS: usize = 30;
 const PARITY_FOR_MANY_DISKS: usize = 3;
+/// Data and parity shards, the cheapest first. Beyond eight data shards, a chunk costs a hard disk too many seeks.
+const SUGGESTED: [(u8, u8); 4] = [(8, 3), (4, 2), (3, 2), (2, 2)];
 
 /// k data shards and m parity shards. Stored trailers are read with the same bounds, so these may grow and never shrink.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -66,6 +68,28 @@ impl ErasureCode {
     pub fn all() -> impl Iterator<Item = Self> {
         (MIN_DATA_SHARDS..=MAX_DATA_SHARDS)
             .flat_map(|data| (1..=MAX_PARITY_SHARDS).filter_map(move |parity| Self::new(data, parity).ok()))
+    }
+
+    /// The code for failure domains with so many disks each. It survives two disks, and still [fits](Self::fits) after the
+    /// loss of any one, so that a lost shard can be rebuilt. None: the disks are too few, or too unevenly spread.
+    pub fn suggested(disks_by_domain: &[usize]) -> Option<Self> {
+        let without_one_of = |domain: usize| {
+            let mut left = disks_by_domain.to_vec();
+            left[domain] = left[domain].saturating_sub(1);
+            left
+        };
+        SUGGESTED.into_iter().map(|(data, parity)| Self { data, parity }).find(|code| {
+            code.fits(disks_by_domain)
+                && (0..disks_by_domain.len()).all(|domain| code.fits(&without_one_of(domain)))
+        })
+    }
+
+    /// Whether failure domains with so many disks each can take a stripe: one shard on a disk, and at most m in a domain if
+    /// there are several.
+    pub fn fits(self, disks_by_domain: &[usize]) -> bool {
+        let has_several = disks_by_domain.iter().filter(|disks| **disks > 0).count() > 1;
+        let most_in_one = if has_several { self.parity_shards() } else { MAX_SHARDS };
+        disks_by_domain.iter().map(|disks| most_in_one.min(*disks)).sum::<usize>() >= self.shards()
     }
 
     /// k: how many shards give the chunk back.
@@ -179,6 +203,26 @@ mod tests {
         let error = DfsError::from("8+1".parse::<ErasureCode>().unwrap_err());
         assert_eq!(error.code, ErrorCode::InvalidArgument);
         assert!(error.message.ends_with("use 8+2"), "{error}");
+    }
+
+    #[test]
+    fn a_suggested_code_leaves_a_spare_and_survives_one_of_several_domains() {
+        let suggested =
+            |disks: &[usize]| ErasureCode::suggested(disks).map_or("-".to_owned(), |code| code.to_string());
+        let alone = [0, 4, 5, 6, 7, 11, 12, 60].map(|disks| suggested(&[disks]));
+        assert_eq!(alone, ["-", "-", "2+2", "3+2", "4+2", "4+2", "8+3", "8+3"]);
+        for (disks, code) in [
+            (&[][..], "-"),
+            (&[12, 0], "8+3"),
+            (&[12, 1], "-"),
+            (&[12, 1, 1], "-"),
+            (&[12, 12], "2+2"),
+            (&[2, 2, 2], "3+2"),
+            (&[12, 3, 3], "4+2"),
+            (&[3, 3, 3, 3], "8+3"),
+        ] {
+            assert_eq!(suggested(disks), code, "{disks:?}");
+        }
     }
 
     #[test]

@@ -85,6 +85,7 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     shares::check(kv)?;
     shared_bytes::check(kv)?;
     compression::check(kv)?;
+    default_copies(kv)?;
     names(kv, &counters)?;
     name_index::check(kv)?;
     published::published(kv)?;
@@ -101,6 +102,14 @@ pub fn check_invariants(kv: &dyn KvRead) -> Result<(), String> {
     changes(kv)?;
     feed::feeds(kv)?;
     indices(kv, &counters)
+}
+
+/// A rise writes copies over the policy of the buckets that follow it, so none of them may have a code.
+fn default_copies(kv: &dyn KvRead) -> Found {
+    all::<Buckets>(kv)?.iter().try_for_each(|(_, bucket)| {
+        let is_coded = bucket.policy.is_some_and(|policy| policy.erasure().is_some());
+        hold(!(is_coded && bucket.default_policy), || format!("the coded bucket {} would rise", bucket.name))
+    })
 }
 
 /// The audit log of changes has no gap, its hashes fit, and it ends where the state says.

@@ -22,7 +22,10 @@ impl ReplicaManager {
             let may_have_last_copies = self.may_have_last_copies(found, &risk)?;
             Ok(v1::NodeInfo { may_have_last_copies, ..self.node_info(found)? })
         };
+        let default = query::default_redundancy(&cluster);
         Ok(v1::ClusterStatusResponse {
+            default_redundancy: Some(default.policy),
+            default_redundancy_chosen: default.is_chosen,
             copies_rising_to: query::copies_rising_to(&cluster),
             feature_level: cluster.feature_level,
             cluster_time_ms: clock.cluster_ms,

@@ -178,3 +178,40 @@ async fn the_shards_of_a_failed_split_are_deleted_and_the_failure_is_shown() {
     assert_eq!(file.copies(&server).await.present, 2);
     server.stop().await;
 }
+
+async fn set_default(server: &TestServer, code: Option<&str>) -> Result<Vec<String>, tonic::Status> {
+    let policy = code.map(|code| v1::Policy::coded(code.parse().unwrap()));
+    let set = v1::SetDefaultRedundancyRequest { mutation: mutation(), policy };
+    server.admin().set_default_redundancy(set).await.map(|done| done.into_inner().warnings)
+}
+
+async fn unnamed_bucket(server: &TestServer, name: &str) -> v1::Bucket {
+    let request = v1::CreateBucketRequest { mutation: mutation(), name: name.into(), ..Default::default() };
+    server.admin().create_bucket(request).await.unwrap().into_inner()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_default_code_is_checked_when_it_is_set_and_never_refuses_a_bucket() {
+    let mut server = start().await;
+    assert!(set_default(&server, Some("2+1")).await.unwrap()[0].contains("not checked"));
+    for name in NODES {
+        server.add_node(name, "first").await;
+    }
+    let coded = unnamed_bucket(&server, "coded").await;
+    assert_eq!((coded.policy.unwrap().erasure(), coded.default_policy), ("2+1".parse().ok(), false));
+
+    let refused = set_default(&server, Some("4+2")).await.unwrap_err();
+    assert_eq!(refused.message(), set_code(&server, "coded", "4+2").await.unwrap_err().message());
+    let shown = status(&server).await;
+    assert_eq!((shown.default_redundancy, shown.default_redundancy_chosen), (coded.policy, true));
+
+    server.add_node("n4", "second").await;
+    let waiting = unnamed_bucket(&server, "waiting").await;
+    assert_eq!((waiting.policy, waiting.coding_obstacles[0].code.as_str()), (coded.policy, "too_few_nodes"));
+
+    set_default(&server, None).await.unwrap();
+    let copied = unnamed_bucket(&server, "copied").await.policy.unwrap();
+    assert_eq!((copied.erasure(), copied.target), (None, 3));
+    assert!(!status(&server).await.default_redundancy_chosen);
+    server.stop().await;
+}

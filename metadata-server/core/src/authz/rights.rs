@@ -107,6 +107,7 @@ operations! {
     SetMaintenance: Administer,
     GetBalance: Observe,
     SetBalance: Administer,
+    SetDefaultRedundancy: Administer,
     ListWorkers: Administer,
     SetWorker: Administer,
     ClusterStatus: Observe,

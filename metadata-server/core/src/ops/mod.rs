@@ -109,6 +109,7 @@ mod set_bucket;
 mod set_bucket_access;
 mod set_bucket_tags;
 mod set_cors;
+mod set_default_redundancy;
 mod set_file_access;
 mod set_folder_grant;
 mod set_lease;
@@ -412,6 +413,7 @@ operations! {
     AttachIamPolicy => attach_iam_policy: never,
     SetManagedUser => set_managed_user: never,
     ReplaceS3Key => replace_s3_key: never,
+    SetDefaultRedundancy => set_default_redundancy: never,
   }
 }
 

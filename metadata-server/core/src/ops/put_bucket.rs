@@ -84,12 +84,12 @@ pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -
     if ctx.get::<Buckets>(&id)?.is_some() {
         return refuse(ErrorCode::AlreadyExists, "the bucket id is taken");
     }
-    let default = if c.default_policy { default_copies::policy(ctx)? } else { None };
+    let default = if c.default_policy { default_copies::of_new_bucket(ctx)? } else { None };
     let mut row = v1::BucketRow {
         bucket_id: c.bucket_id.clone(),
         name: c.name.clone(),
-        policy: default.or(c.policy),
-        default_policy: default.is_some(),
+        policy: default.map(|default| default.policy).or(c.policy),
+        default_policy: default.is_some_and(|default| !default.is_chosen),
         keep_ms: c.keep_ms,
         realm: c.realm,
         compression: c.compression,

@@ -1,13 +1,30 @@
-//! A rise of the default number of copies, and buckets whose policy asks for more nodes than there are.
+//! The default of new buckets, a rise of its copies, and buckets whose policy asks for more nodes than there are.
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_TARGET};
 
 use crate::kv::KvRead;
+use crate::policy::{DEFAULT, default_for};
 use crate::rows;
 use crate::rows::buckets::Buckets;
 use crate::rules::default_copies::are_copies_made;
+use crate::rules::features::RELEASE_0_11;
+
+/// What a new bucket gets if it names no policy.
+#[derive(Clone, Copy, PartialEq, Debug)]
+pub struct DefaultRedundancy {
+    pub policy: v1::Policy,
+    /// Otherwise it follows from the number of disks.
+    pub is_chosen: bool,
+}
+
+pub fn default_redundancy(cluster: &v1::ClusterRow) -> DefaultRedundancy {
+    let has_counted_disks = cluster.feature_level >= RELEASE_0_11;
+    let of_disks = if has_counted_disks { default_for(cluster.default_copies) } else { DEFAULT };
+    let chosen = cluster.default_redundancy;
+    DefaultRedundancy { policy: chosen.unwrap_or(of_disks), is_chosen: chosen.is_some() }
+}
 
 /// The number of copies that stored files are getting; 0 without a rise.
 pub fn copies_rising_to(cluster: &v1::ClusterRow) -> u32 {

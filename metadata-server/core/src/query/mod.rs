@@ -108,7 +108,9 @@ pub use conversions::{
 pub use copies::{
     CopiesCursor, CopiesPage, LackingVersion, UncheckedVersion, VersionChunks, check_copies, list_copies,
 };
-pub use default_copies::{copies_rise_has_step, copies_rising_to, highest_min_ack};
+pub use default_copies::{
+    DefaultRedundancy, copies_rise_has_step, copies_rising_to, default_redundancy, highest_min_ack,
+};
 pub use ended_folders::{Ending, LinkCursor, with_files_of_folders};
 pub use enrollment::{
     enrolled_server, enrolled_servers, has_joined_anew, is_revoked, issuer, join_token, join_tokens,

@@ -3,6 +3,9 @@
 //! A bucket that names no policy stores the present default like any other policy, so only this file knows of the cap. A rise
 //! goes through those buckets, whose files are converted as after SetBucket, and then through the open uploads. It ends when
 //! repair has made the copies, and until then it is a finding.
+//!
+//! A default that was chosen (`ops/set_default_redundancy.rs`) takes the place of this one for new buckets. They store it as if
+//! they had named it, so no rise reaches them.
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_NODES};
@@ -12,6 +15,7 @@ use super::features::RELEASE_0_11;
 use crate::kv::KvRead;
 use crate::ops::ctx::Ctx;
 use crate::policy::{DEFAULT, default_for};
+use crate::query::{DefaultRedundancy, default_redundancy};
 use crate::rows::buckets::Buckets;
 use crate::rows::conversions::{Conversions, ManifestConversions};
 use crate::rows::deficits::Deficits;
@@ -23,9 +27,9 @@ use crate::rows::{self, RowError};
 /// Buckets, and uploads, that one command looks at.
 pub(crate) const ROWS_PER_STEP: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 
-/// The policy of a new bucket that names none. None below feature level 11.
-pub(crate) fn policy(ctx: &Ctx<'_>) -> Result<Option<v1::Policy>, RowError> {
-    Ok(cluster(ctx)?.map(|cluster| default_for(cluster.default_copies)))
+/// What a new bucket gets if it names no policy. None below feature level 11.
+pub(crate) fn of_new_bucket(ctx: &Ctx<'_>) -> Result<Option<DefaultRedundancy>, RowError> {
+    Ok(cluster(ctx)?.as_ref().map(default_redundancy))
 }
 
 fn cluster(ctx: &Ctx<'_>) -> Result<Option<v1::ClusterRow>, RowError> {

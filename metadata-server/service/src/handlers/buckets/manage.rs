@@ -103,7 +103,10 @@ impl Session {
     pub async fn create_bucket(&self, request: v1::CreateBucketRequest) -> Result<v1::Bucket, DfsError> {
         let name = BucketName::new(request.name.as_str())?;
         self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Create))?;
-        let wanted = policy::complete(request.policy.as_ref(), &policy::DEFAULT)?;
+        // Apply gives a bucket that names nothing the default, even a code that the nodes cannot place now.
+        let default_policy = policy::is_unnamed(request.policy.as_ref());
+        let chosen = cluster_row(&self.local()?)?.default_redundancy.filter(|_| !default_policy);
+        let wanted = policy::complete(request.policy.as_ref(), &chosen.unwrap_or(policy::DEFAULT))?;
         let estimate = match wanted.erasure() {
             Some(_) => Some(self.estimate(&self.view().await?, None, wanted)?),
             None => None,
@@ -125,7 +128,7 @@ impl Session {
             bucket_id: id.to_vec().into(),
             name: name.to_string(),
             policy: Some(wanted),
-            default_policy: policy::is_unnamed(request.policy.as_ref()),
+            default_policy,
             keep_ms: request.keep_ms.unwrap_or(DEFAULT_KEEP_MS),
             realm: realm.into(),
             wrapped_kek: self.parts().keyring.wrap_bucket_kek(&id, &kek).into(),

@@ -5,6 +5,7 @@ pub(crate) mod manage;
 pub mod quotas;
 
 mod cors;
+mod default_redundancy;
 mod folder_grants;
 mod import;
 mod lifecycle;
