@@ -131,7 +131,8 @@ enum BucketCommand {
 
 #[derive(clap::Args, Debug)]
 struct Settings {
-    /// Copies of each chunk, 1 to 16. This ends erasure coding. A new bucket without it has one for each disk, up to 3
+    /// Copies of each chunk, 1 to 16. This ends erasure coding. A new bucket without it or --erasure gets what `dfsctl cluster
+    /// default-redundancy` shows
     #[arg(long, value_name = "N", group = "redundancy")]
     copies: Option<u32>,
     /// Keep large files as K data shards and M parity shards, 2+1 to 16+4. 4+2 takes 1.5 times their size, survives two lost
@@ -296,6 +297,12 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             let bucket = client.create_bucket(&name, BucketOptions { realm, ..options }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
+            // A default code was not checked for this bucket, and the nodes may have changed since it was set.
+            for obstacle in bucket.coding_obstacles.iter().filter(|_| bucket.estimate.is_none()) {
+                context
+                    .output
+                    .warning(format!("coding waits: {}", bucket_conversion::obstacle_text(obstacle)));
+            }
             context.output.result(&bucket_json(&bucket), || format!("dfs://{}/", bucket.name))
         }
         BucketCommand::Ls { long } => list(&client, long, context).await,

@@ -82,6 +82,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("cluster workers resume", "cluster workers resume lifecycle"),
     ("cluster members ls", "cluster members ls"),
     ("cluster feature-level", "cluster feature-level"),
+    ("cluster default-redundancy", "cluster default-redundancy --auto"),
     ("cluster public-access", "cluster public-access"),
     ("cluster end-recovery", "cluster end-recovery"),
     ("cluster backup", "cluster backup @/backup"),

@@ -5,7 +5,9 @@ pub mod backup;
 mod balance;
 mod certificates;
 mod check;
+mod codes_after_join;
 pub(crate) mod content_report;
+pub(crate) mod default_redundancy;
 mod dropped_writes;
 mod end_recovery;
 mod fsck;
@@ -53,6 +55,7 @@ enum ClusterCommand {
     Check,
     Fsck(fsck::FsckArgs),
     Balance(balance::BalanceArgs),
+    DefaultRedundancy(default_redundancy::DefaultRedundancyArgs),
     Workers(workers::WorkersArgs),
     Backup(backup::BackupArgs),
     /// Schedule backups on this machine, and list and end schedules
@@ -168,6 +171,7 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
         ClusterCommand::Approve(args) => approve::run(args, &client, context).await,
         ClusterCommand::Fsck(args) => fsck::run(args, context).await,
         ClusterCommand::Balance(args) => balance::run(args, &client, context).await,
+        ClusterCommand::DefaultRedundancy(args) => default_redundancy::run(args, &client, context).await,
         ClusterCommand::Workers(args) => workers::run(args, &client, context).await,
         ClusterCommand::Backup(_) | ClusterCommand::BackupSchedule { .. } => unreachable!("they ran above"),
         ClusterCommand::Restore(args) => restore::run(args, context).await,

@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::json;
 use transport::{ChainSummary, Tls};
 
+use super::codes_after_join;
 use crate::join_token::JoinToken;
 use crate::machine::disk_layout::has_grown;
 use crate::machine::offer::{Predecessor, extend, removal_line};
@@ -264,12 +265,19 @@ async fn create_for(args: CreateArgs, client: &Client, context: &Context) -> Res
             offer.host
         )));
     }
+    let buckets = client.buckets().await?;
     let root = context.read_config(&context.config_file()?)?.ca_pem;
     let created = create(client, &String::from_utf8_lossy(&root), &offer, args.offer.expires).await;
     let created = created.map_err(|error| match error.exit {
         Exit::Conflict if same.is_some() => error.with_hint(replace),
         _ => error,
     })?;
+    // A replacement leaves as many machines as there were.
+    if old.is_none() {
+        for warning in codes_after_join::warnings(&offer, &status, &buckets) {
+            context.output.warning(warning);
+        }
+    }
     let created = CreatedToken { disks_before, ..created };
     context.output.result(&created, || {
         let last =
