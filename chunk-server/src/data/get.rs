@@ -17,6 +17,7 @@ use tracing::Instrument;
 use transport::Caller;
 
 use super::order::{request_id_or, stream_deadline};
+use super::prefetch::Prefetch;
 use super::reading::ChunkBytes;
 use super::untaken::Untaken;
 use super::{DataPlane, IDLE, log_refusal, recalled};
@@ -124,7 +125,7 @@ impl DataPlane {
             return self.plan_quarantined(&request, key, store, untaken).await;
         }
         let (first, count) = (request.first_group, request.group_count);
-        let (reading, pool) = (store, self.pool.clone());
+        let (reading, pool, prefetch) = (store, self.pool.clone(), Prefetch::new(&self.read_latency));
         let planned = self.pool.run(move || {
             let Some(meta) = reading.get(&key)? else {
                 return Err(DfsError::new(ErrorCode::ChunkNotFound, format!("this node has no chunk {key}")));
@@ -147,7 +148,7 @@ impl DataPlane {
             };
             let ranges = sent.map(|groups| byte_range(meta.sealed_length, &groups));
             let length: u64 = ranges.iter().map(|range| range.end - range.start).sum();
-            let mut bytes = ChunkBytes::of_ranges(reading, pool, key, ranges);
+            let mut bytes = ChunkBytes::of_ranges(reading, pool, key, ranges).with_prefetch(prefetch);
             // This saves a turn on the pool.
             bytes.read_first()?;
             Ok((header, bytes, length))

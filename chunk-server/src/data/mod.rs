@@ -1,12 +1,13 @@
 //! The data plane: clients put and get chunks, with grants. `order` and `grants` check a call; `put`, `get`, `forward`,
-//! `ingest` and `reading` move the bytes, and `untaken` counts those for which a reader has no room. `shards` stores a chunk
-//! as a stripe.
+//! `ingest` and `reading` move the bytes, and `untaken` counts those for which a reader has no room. `prefetch` says what a
+//! slow disk reads ahead. `shards` stores a chunk as a stripe.
 
 pub mod forward;
 pub mod get;
 pub mod grants;
 pub mod ingest;
 pub mod order;
+pub mod prefetch;
 pub mod put;
 pub mod reading;
 pub mod shards;
@@ -33,6 +34,7 @@ use crate::node::Node;
 use crate::peers::Peers;
 use crate::sizing::Sizing;
 use grants::Grants;
+use prefetch::ReadLatency;
 
 /// Bytes of chunks that may be on their way through the smallest chunk server's memory in puts. This and the other limits for users
 /// grow by [`Sizing`].
@@ -89,6 +91,7 @@ pub struct DataPlane {
     /// Repair has places of its own, so that users cannot hold it up.
     reads_for_copies: ConcurrencyLimiter,
     copies: ConcurrencyLimiter,
+    read_latency: ReadLatency,
 }
 
 impl DataPlane {
@@ -111,6 +114,7 @@ impl DataPlane {
                 MAX_COPIES,
                 "this node has no free slot for another replication now: retry later",
             ),
+            read_latency: ReadLatency::default(),
         }
     }
 

@@ -3,12 +3,14 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use chunk_format::tree::GROUP_BYTES;
 use dfs_types::DfsError;
 use dfs_types::limits::INGEST_BATCH_BYTES;
 
+use super::prefetch::Prefetch;
 use crate::blocking::BlockingPool;
 use crate::store::{ChunkKey, ChunkStore, MAX_READ_BYTES, StoreError};
 
@@ -23,6 +25,13 @@ pub struct ChunkBytes {
     pieces: VecDeque<Bytes>,
     /// The copy is known to be bad. It is read group by group, and groups that the disk does not give are zeros.
     quarantined: bool,
+    prefetch: Option<Prefetch>,
+}
+
+/// One read from the store, with how long it took.
+struct Piece {
+    bytes: Bytes,
+    took: Duration,
 }
 
 impl ChunkBytes {
@@ -43,7 +52,11 @@ impl ChunkBytes {
                 _ => joined.push_back(range),
             }
         }
-        Self { store, pool, key, ranges: joined, pieces: VecDeque::new(), quarantined: false }
+        Self { store, pool, key, ranges: joined, pieces: VecDeque::new(), quarantined: false, prefetch: None }
+    }
+
+    pub fn with_prefetch(self, prefetch: Prefetch) -> Self {
+        Self { prefetch: Some(prefetch), ..self }
     }
 
     /// Groups of a copy that is bad. Those that cannot be read are zeros, because the reader checks each of them.
@@ -71,7 +84,7 @@ impl ChunkBytes {
     pub fn read_first(&mut self) -> Result<(), StoreError> {
         let mut room = MAX_READ_BYTES;
         while let Some((offset, length)) = self.next_read().filter(|(_, length)| *length <= room) {
-            let piece = self.store.read(&self.key, offset, length)?;
+            let piece = self.plan_read(offset, length)()?;
             self.add(piece, length);
             room -= length;
         }
@@ -90,13 +103,7 @@ impl ChunkBytes {
     pub async fn next(&mut self, most: usize) -> Result<Option<Bytes>, DfsError> {
         if self.pieces.is_empty() {
             let Some((offset, length)) = self.next_read() else { return Ok(None) };
-            let (store, key, quarantined) = (self.store.clone(), self.key, self.quarantined);
-            let read = move || match store.read(&key, offset, length) {
-                Err(StoreError::Io(_) | StoreError::Damaged(_)) if quarantined => {
-                    Ok(Bytes::from(vec![0; length]))
-                }
-                result => result,
-            };
+            let read = self.plan_read(offset, length);
             let piece = self.pool.run(read).await?;
             self.add(piece, length);
         }
@@ -125,8 +132,34 @@ impl ChunkBytes {
         Some((range.start, length))
     }
 
-    fn add(&mut self, piece: Bytes, length: usize) {
-        self.pieces.push_back(piece);
+    /// The blocking work for [`Self::next_read`].
+    fn plan_read(
+        &mut self,
+        offset: u64,
+        length: usize,
+    ) -> impl FnOnce() -> Result<Piece, StoreError> + use<> {
+        let (store, key, quarantined) = (self.store.clone(), self.key, self.quarantined);
+        let ahead = self.prefetch.as_mut().and_then(|prefetch| prefetch.before_read(&self.ranges[0], length));
+        move || {
+            let begun = Instant::now();
+            if let Some(ahead) = ahead {
+                store.prefetch(&key, ahead);
+            }
+            let bytes = match store.read(&key, offset, length) {
+                Err(StoreError::Io(_) | StoreError::Damaged(_)) if quarantined => {
+                    Bytes::from(vec![0; length])
+                }
+                result => result?,
+            };
+            Ok(Piece { bytes, took: begun.elapsed() })
+        }
+    }
+
+    fn add(&mut self, piece: Piece, length: usize) {
+        if let Some(prefetch) = &self.prefetch {
+            prefetch.after_read(length, piece.took);
+        }
+        self.pieces.push_back(piece.bytes);
         self.ranges[0].start += length as u64;
         if self.ranges[0].is_empty() {
             self.ranges.pop_front();

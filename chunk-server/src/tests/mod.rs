@@ -12,6 +12,7 @@ mod greedy;
 mod local;
 mod membership;
 mod metadata;
+mod prefetch;
 mod probes;
 mod put;
 mod put_memory;
