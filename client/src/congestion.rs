@@ -14,6 +14,10 @@ use tokio::time::{Instant, sleep_until};
 
 /// About what the smallest node admits at once.
 const MIN_WINDOW_BYTES: u64 = 80 * MIB;
+/// With fewer than three chunks for each node, some disks idle while others queue. So the minimum grows with the busy nodes.
+const MIN_BYTES_PER_NODE: u64 = 3 * CHUNK_BYTES_FIRST;
+/// If the gateway's own link is what is slow, each further chunk makes one more node busy. This ends that feedback.
+const LARGEST_MIN_WINDOW_BYTES: u64 = 2 * MIN_WINDOW_BYTES;
 /// A transfer that is faster lets the window grow.
 const FAST_TRANSFER: Duration = Duration::from_millis(500);
 /// One that is slower shrinks it. The window can double before that shows, which is still well within the deadlines.
@@ -32,6 +36,7 @@ pub(crate) struct CongestionWindow {
 
 struct WindowState {
     bytes: u64,
+    min_bytes: u64,
     last_success: Instant,
 }
 
@@ -47,14 +52,30 @@ pub(crate) struct WindowPermit<'w> {
 
 impl CongestionWindow {
     pub fn new() -> Self {
-        let state = WindowState { bytes: MIN_WINDOW_BYTES, last_success: Instant::now() };
+        let state = WindowState {
+            bytes: MIN_WINDOW_BYTES,
+            min_bytes: MIN_WINDOW_BYTES,
+            last_success: Instant::now(),
+        };
         Self { limiter: FairLimiter::new(state.bytes, "free part of the window"), state: Mutex::new(state) }
+    }
+
+    /// Whether a transfer of so many bytes needs a part of the window.
+    pub fn counts(bytes: u64) -> bool {
+        bytes > DATA_MESSAGE_BYTES as u64
+    }
+
+    /// So many nodes have transfers in flight now.
+    pub fn spread_over(&self, nodes: usize) {
+        self.lock().min_bytes =
+            (nodes as u64 * MIN_BYTES_PER_NODE).clamp(MIN_WINDOW_BYTES, LARGEST_MIN_WINDOW_BYTES);
+        self.resize(|bytes| bytes);
     }
 
     /// Waits until a transfer of so many bytes may begin. None: it begins without a permit, because it is small, the queue is full,
     /// or no transfer has succeeded for as long as `patience`. So the window fails nothing, and an outage shows its own error.
     pub async fn enter(&self, realm: &[u8], bytes: u64, patience: Duration) -> Option<WindowPermit<'_>> {
-        if bytes <= DATA_MESSAGE_BYTES as u64 {
+        if !Self::counts(bytes) {
             return None;
         }
         let (caller, begun) = (PrincipalId::from_slice(realm).unwrap_or_default(), Instant::now());
@@ -94,7 +115,7 @@ impl CongestionWindow {
 
     fn resize(&self, next: impl FnOnce(u64) -> u64) {
         let mut state = self.lock();
-        let bytes = next(state.bytes);
+        let bytes = next(state.bytes).max(state.min_bytes);
         if std::mem::replace(&mut state.bytes, bytes) != bytes {
             self.limiter.resize(bytes);
         }
@@ -120,7 +141,7 @@ fn next_window(window: u64, bytes: u64, took: Duration, may_grow: bool) -> u64 {
     // A long chunk takes its time also on an idle node.
     let took = took / (bytes / CHUNK_BYTES_FIRST).max(1) as u32;
     if took > SLOW_TRANSFER {
-        window.saturating_sub(bytes / 2).max(MIN_WINDOW_BYTES)
+        window.saturating_sub(bytes / 2)
     } else if took < FAST_TRANSFER && may_grow {
         window + bytes
     } else {
@@ -190,6 +211,21 @@ mod tests {
         assert_eq!(start.elapsed(), Duration::ZERO);
         assert!(window.enter(&[1; 16], CHUNK, PATIENCE).await.is_none());
         assert_eq!(start.elapsed(), PATIENCE);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_nodes_get_a_few_chunks_each() {
+        let window = CongestionWindow::new();
+        for (nodes, chunks) in [(3, 17), (12, 31), (100, 35), (3, 17)] {
+            window.spread_over(nodes);
+            for _ in 0..50 {
+                let permit = window.enter(&[1; 16], CHUNK, PATIENCE).await.unwrap();
+                sleep(2 * SLOW_TRANSFER).await;
+                permit.succeeded(true);
+            }
+            let entered = join_all((0..50).map(|_| window.enter(&[1; 16], CHUNK, FAST_TRANSFER))).await;
+            assert_eq!(entered.iter().flatten().count(), chunks, "{nodes} nodes");
+        }
     }
 
     #[tokio::test(start_paused = true)]

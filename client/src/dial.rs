@@ -14,7 +14,8 @@ use transport::{CallLoad, ChannelPool, Dialer, Expect, MultiplexedChannel, PoolL
 
 use crate::Result;
 use crate::congestion::CongestionWindow;
-use crate::local::{Direction, LocalChoice, LocalLoad};
+use crate::get::node_load::NodeLoad;
+use crate::local::{LocalChoice, LocalLoad};
 
 /// For so long after a node failed or was late, it is asked only after the others.
 const SHUN: Duration = Duration::from_secs(10);
@@ -25,6 +26,7 @@ pub(crate) struct Dials {
     pool: ChannelPool,
     silence: Silence,
     local_load: LocalLoad,
+    pub get_load: NodeLoad,
     /// Only gateways have these. Other programs say themselves how many chunks they move at once.
     pub put_window: Option<CongestionWindow>,
     pub get_window: Option<CongestionWindow>,
@@ -51,6 +53,7 @@ impl Dials {
             pool: ChannelPool::with_limits(dialer, PoolLimits::for_machine(cores, memory_bytes)),
             silence,
             local_load: LocalLoad::default(),
+            get_load: NodeLoad::default(),
             put_window: is_gateway.then(CongestionWindow::new),
             get_window: is_gateway.then(CongestionWindow::new),
             asking_nodes: AskingNodes::default(),
@@ -63,17 +66,14 @@ impl Dials {
         self.pool.dialer()
     }
 
-    /// The first of `nodes` that is on this machine, is not busy, and has neither failed nor been late lately.
-    pub fn local_node(
-        &self,
-        nodes: &[v1::PlannedNode],
-        direction: Direction,
-        bytes: u64,
-    ) -> Option<LocalChoice> {
-        let is_local = |node: &v1::NodeAddress| {
-            self.dialer().is_local(&node.node_id, &node.address) && !self.shunned().contains(&node.node_id)
-        };
-        self.local_load.choose(nodes, is_local, direction, bytes)
+    /// For a put: the first of `nodes` that [is local](Self::is_good_and_local) and not busy.
+    pub fn local_node(&self, nodes: &[v1::PlannedNode], bytes: u64) -> Option<LocalChoice> {
+        self.local_load.choose(nodes, |node| self.is_good_and_local(node), bytes)
+    }
+
+    /// Whether the node is on this machine, and has neither failed nor been late lately.
+    pub fn is_good_and_local(&self, node: &v1::NodeAddress) -> bool {
+        self.dialer().is_local(&node.node_id, &node.address) && !self.shunned().contains(&node.node_id)
     }
 
     /// Times a get for the health scores. None for a local node: scores compare nodes, and it has no network to cross.

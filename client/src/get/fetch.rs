@@ -1,8 +1,8 @@
 //! Gets one chunk, or a part of one, from the first node that sends the right bytes.
 //!
-//! One node is asked. When it fails, the next one is asked at once; when it is late, another is asked as well (`pace.rs`
-//! says when, and how often). Bytes that do not verify are reported and never returned. A chunk that has no replica
-//! is read from its shards (`shards.rs`).
+//! One node is asked (`node_load.rs` says which). When it fails, the next one is asked at once; when it is late, another is asked
+//! as well (`pace.rs` says when, and how often). Bytes that do not verify are reported and never returned. A chunk that has no
+//! replica is read from its shards (`shards.rs`).
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -20,11 +20,10 @@ use tokio::time::{Instant, sleep_until};
 use tracing::Instrument;
 
 use super::compressed::fetch_expanded;
-use super::receive::{Asked, Failed, name_of, receive, report};
+use super::receive::{Asked, Failed, is_local, name_of, receive, report};
 use super::shards::read_stripe;
 use super::window::{Part, PinnedVersion};
 use crate::awake::Deadline;
-use crate::local::Direction;
 use crate::meter::Meter;
 use crate::put::blocking;
 use crate::{Client, Result};
@@ -129,11 +128,9 @@ pub(super) async fn fetch_stored(
     let mut refreshes = 0;
     loop {
         let dials = &reading.client.inner.dials;
-        let healthy = chunk.nodes.get(..chunk.healthy_nodes as usize).unwrap_or_default();
-        let local = dials.local_node(healthy, Direction::Get, wanted.sent_bytes());
-        if let Some(local) = &local {
-            local.move_to_front(&mut chunk.nodes);
-        }
+        let healthy = chunk.nodes.get_mut(..chunk.healthy_nodes as usize).unwrap_or_default();
+        let stays_near = !reading.client.inner.config.domain.is_empty();
+        dials.get_load.order(healthy, |node| is_local(&reading.client, node), stays_near);
         let nodes = preferred(std::mem::take(&mut chunk.nodes), &dials.shunned());
         let read = match &chunk.stripe {
             None => race(reading, &wanted, nodes, &patience).await,
@@ -147,7 +144,6 @@ pub(super) async fn fetch_stored(
                 }
             }
         };
-        drop(local);
         let Nobody { error, busy } = match read {
             Ok(bytes) => {
                 if let Some(permit) = permit {
@@ -173,7 +169,7 @@ pub(super) async fn fetch_stored(
     }
 }
 
-/// The nodes in the order of the plan, but those that failed lately come last.
+/// The nodes in their order, but those that failed lately come last.
 pub(super) fn preferred(mut nodes: Vec<v1::PlannedNode>, shunned: &[String]) -> VecDeque<v1::PlannedNode> {
     nodes.sort_by_key(|node| shunned.iter().any(|shunned| shunned == name_of(node)));
     nodes.into()

@@ -6,6 +6,7 @@ mod challenge;
 mod compressed;
 mod fetch;
 mod leaf_prover;
+pub(crate) mod node_load;
 pub(crate) mod pace;
 mod paced;
 mod pinned_file;

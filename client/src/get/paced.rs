@@ -11,7 +11,7 @@ use dfs_types::limits::MIB;
 use tokio::time::Instant;
 
 use super::fetch::Reading;
-use crate::congestion::WindowPermit;
+use crate::congestion::{CongestionWindow, WindowPermit};
 use crate::{Client, Result};
 
 /// Each part costs a call, a proof and the chunk's tags.
@@ -43,7 +43,11 @@ pub(super) async fn enter_window<'r>(
     chunk: &mut v1::ReadChunk,
     bytes: u64,
 ) -> Result<Option<WindowPermit<'r>>> {
-    let Some(window) = &reading.client.inner.dials.get_window else { return Ok(None) };
+    let dials = &reading.client.inner.dials;
+    let Some(window) = dials.get_window.as_ref().filter(|_| CongestionWindow::counts(bytes)) else {
+        return Ok(None);
+    };
+    window.spread_over(dials.get_load.busy_nodes());
     let start = Instant::now();
     let permit = window.enter(&reading.realm, bytes, reading.client.patience()).await;
     renew_plan(reading, chunk, start).await?;

@@ -56,6 +56,10 @@ pub(super) fn name_of(planned: &v1::PlannedNode) -> &str {
     planned.node.as_ref().map_or("", |node| node.node_id.as_str())
 }
 
+pub(super) fn is_local(client: &Client, planned: &v1::PlannedNode) -> bool {
+    planned.node.as_ref().is_some_and(|node| client.inner.dials.is_good_and_local(node))
+}
+
 /// The bytes, not yet checked, and the proof for them.
 pub(super) async fn receive(
     client: &Client,
@@ -99,6 +103,7 @@ async fn get_groups(
     received: &Meter,
 ) -> Result<(BytesMut, Bytes), Refusal> {
     let expected = asked.sent_bytes;
+    let in_flight = client.inner.dials.get_load.begin(&address.node_id, expected);
     let is_small = expected <= DATA_MESSAGE_BYTES as u64;
     let (node, _load) = client.inner.dials.node_channel(address, is_small).map_err(Refusal::Answered)?;
     let request_id = new_call_id();
@@ -150,6 +155,7 @@ async fn get_groups(
     if sealed.len() as u64 != expected {
         return Err(wrong("the node sent less than the chunk has"));
     }
+    in_flight.succeeded();
     Ok((sealed, proof))
 }
 

@@ -5,7 +5,7 @@
 //! manifest. Only if that fails are the shards hashed one by one, to find the bad one and to report it.
 //!
 //! A gateway that reads a whole chunk takes the shard on its own machine also if that is parity. Decoding a shard costs less
-//! than fetching it over TLS.
+//! than fetching it over TLS, unless that node is behind with its gets (`node_load.rs`).
 
 use std::sync::Arc;
 
@@ -22,10 +22,9 @@ use tokio::time::{Instant, sleep};
 use tracing::Instrument as _;
 
 use super::fetch::{Nobody, Wanted, usual_time};
-use super::receive::{Asked, Failed, name_of, receive, report};
+use super::receive::{Asked, Failed, is_local, name_of, receive, report};
 use crate::Client;
 use crate::awake::Deadline;
-use crate::local::{Direction, LocalChoice};
 use crate::meter::Meter;
 use crate::put::blocking;
 
@@ -150,28 +149,25 @@ impl<'a> StripeRead<'a> {
         sources.into_iter().map(|(_, request, node)| (request, node)).collect()
     }
 
-    /// Moves a healthy source on this machine to the front, if the goal needs k whole shards anyway.
-    fn prefer_local(
-        &self,
-        goal: &Goal,
-        sources: &mut [(ShardRequest, v1::PlannedNode)],
-    ) -> Option<LocalChoice> {
+    /// Takes a healthy source on this machine in place of the last one that is needed, if the goal needs k whole shards anyway.
+    fn prefer_local(&self, goal: &Goal, sources: &mut [(ShardRequest, v1::PlannedNode)]) {
         if goal.enough_alone.is_some() {
-            return None;
+            return;
         }
         // Unhealthy ones come last.
         let healthy = self.places.iter().filter(|place| !place.unhealthy).count();
-        let nodes: Vec<_> = sources.iter().take(healthy).map(|(_, node)| node.clone()).collect();
-        let local =
-            self.client.inner.dials.local_node(&nodes, Direction::Get, goal.requests[0].sent_bytes())?;
-        sources[..=local.index].rotate_right(1);
-        Some(local)
+        let local = sources.iter().take(healthy).position(|(_, node)| is_local(self.client, node));
+        let Some(local) = local.filter(|local| *local >= goal.needed) else { return };
+        let rank = |at: usize| self.client.inner.dials.get_load.rank(name_of(&sources[at].1), at == local);
+        if rank(local) < rank(goal.needed - 1) {
+            sources[..=local].rotate_right(1);
+        }
     }
 
     async fn gather(&self, goal: Goal, open: Opener) -> Result<Bytes, Nobody> {
         let (pace, dials) = (&self.client.inner.pace, &self.client.inner.dials);
         let (mut sources, meter, started) = (self.sources(&goal), Meter::new(), Instant::now());
-        let _local = self.prefer_local(&goal, &mut sources);
+        self.prefer_local(&goal, &mut sources);
         let needed_at_best = if goal.enough_alone.is_some() { 1 } else { goal.needed };
         let expected = goal.requests[0].sent_bytes() * needed_at_best as u64;
         let usual = usual_time(self.client, expected);

@@ -20,7 +20,6 @@ use super::sealing::Sealing;
 use super::send::{Parcel, SendError, send};
 use super::source::Piece;
 use super::stripe::{STRIPES_BELOW, write_stripe};
-use crate::local::Direction;
 use crate::options::Policy;
 use crate::progress::Progress;
 use crate::retry::Backoff;
@@ -228,8 +227,7 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                 if nodes.is_empty() && enough {
                     return Ok(Durability { receipts, stripe: None });
                 }
-                let local =
-                    upload.client.inner.dials.local_node(&nodes, Direction::Put, wish.bytes.len() as u64);
+                let local = upload.client.inner.dials.local_node(&nodes, wish.bytes.len() as u64);
                 if let Some(local) = &local {
                     local.move_to_front(&mut nodes);
                 }

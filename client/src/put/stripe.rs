@@ -13,7 +13,6 @@ use dfs_types::{ErasureCode, ErrorCode};
 use super::send::{Parcel, SendError, send};
 use super::source::blocking;
 use crate::awake::Deadline;
-use crate::local::Direction;
 use crate::{Client, Progress, Result};
 
 /// Chunks from this index on, about 2 TiB into a file, are written as replicas and converted later. Pages with stripes are
@@ -48,7 +47,7 @@ pub(super) async fn write_stripe(
     let (data_shards, parity_shards) = code.numbers();
     let stripe = Some(v1::StripePut { data_shards, parity_shards, digest: digest.to_vec().into(), targets });
     // A local encoder keeps the shard that the plan gives it, so data and parity stay spread as planned.
-    let local = client.inner.dials.local_node(&plan.nodes, Direction::Put, chunk.bytes.len() as u64);
+    let local = client.inner.dials.local_node(&plan.nodes, chunk.bytes.len() as u64);
     let encoder = local.as_ref().map_or(0, |local| local.index);
     let nodes = plan.nodes.get(encoder..=encoder).unwrap_or_default();
     let parcel = Parcel { realm, id: chunk.id, bytes: &chunk.bytes, nodes, known: false, stripe };

@@ -13,4 +13,5 @@ mod read_batch;
 mod released_0d2b0de1;
 mod released_2bbd186;
 mod released_api;
+mod spread;
 mod transfer;
