@@ -14,7 +14,7 @@ use crate::node::Node;
 use crate::store::check::{self, Verdict};
 use crate::store::{ChunkKey, ChunkStore, ChunkStoreExt, StoreError};
 use crate::telemetry;
-pub use scrubber::Scrubber;
+pub use scrubber::{SWEEP_UNIT_BYTES, Scrubber};
 
 pub const SCRUB_PERIOD_DAYS: u64 = 14;
 
@@ -57,6 +57,10 @@ impl Work for Compactor {
     async fn step(&mut self) -> Result<Next, DfsError> {
         let Some(store) = self.node.opened_store() else { return Ok(Next::After(WHILE_OPENING)) };
         let done = self.pool.run(move || store.compact()).await?;
+        for key in &done.quarantined {
+            telemetry::fault_found(true);
+            self.node.faults.report(*key, true);
+        }
         if done.bytes_freed == 0 {
             return Ok(Next::After(self.pace.compact_idle));
         }

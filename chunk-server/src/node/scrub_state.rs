@@ -1,7 +1,8 @@
 //! How far the scrub has come, and the file `SCRUB` of the data directory, which keeps that across restarts.
 //!
-//! A pass takes the keys as a ring: from above the node's origin to the last key, then from the first key to the origin.
-//! The origin stays, so a chunk has the same place in every pass.
+//! A segment store is swept in the order of its disk. Its cursor says nothing about a key, so a pass counts only once it is
+//! complete. In other stores a pass takes the keys as a ring: from above the node's origin to the last key, then from the first
+//! key to the origin. The origin stays, so a chunk has the same place in every pass.
 //!
 //! Times are by the wall clock, because they must include the time in which the node was off. They are only reported, and
 //! decide nothing.
@@ -18,18 +19,28 @@ use dfs_types::{ChunkId, ChunkKey, Clock, DfsError, MonotonicMillis, RealmId};
 use serde::{Deserialize, Serialize};
 
 use super::identity::{read, write};
+use crate::store::check::SweepCursor;
 
 const FILE: &str = "SCRUB";
 const FORMAT: u32 = 1;
 /// Below the key of every chunk.
 pub const LOWEST_KEY: ChunkKey = ChunkKey { realm: RealmId([0; 16]), chunk: ChunkId([0; 32]) };
 
+/// Where a unit has ended. None: at the end of the store.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Reached {
+    Key(Option<ChunkKey>),
+    Place(Option<SweepCursor>),
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct ScrubState {
-    /// None until the store has a chunk.
+    /// None until the store has a chunk, and in a store that is swept.
     pub origin: Option<ChunkKey>,
     /// The current pass has covered the ring up to this key. None: between two passes.
     pub cursor: Option<ChunkKey>,
+    /// In place of `cursor`, in a store that is swept.
+    pub sweep: Option<SweepCursor>,
     /// Read in the current pass. Realms differ in size, so the cursor does not tell what share is done.
     pub chunks: u64,
     /// Of the current pass.
@@ -46,6 +57,9 @@ struct ScrubFile {
     format: u32,
     origin: Option<String>,
     cursor: Option<String>,
+    /// Older releases ignore it, and begin a new pass.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    sweep: Option<SweepCursor>,
     chunks: u64,
     started_unix_ms: u64,
     previous_started_unix_ms: u64,
@@ -57,6 +71,7 @@ impl ScrubState {
         Self {
             origin: None,
             cursor: None,
+            sweep: None,
             chunks: 0,
             started_unix_ms: 0,
             previous_started_unix_ms: 0,
@@ -69,30 +84,46 @@ impl ScrubState {
         self.cursor.or(self.origin).unwrap_or(LOWEST_KEY)
     }
 
-    /// A unit that began at `began_unix_ms` has read `chunks`, up to `last`. None: to the end of the store.
-    pub fn advance(&mut self, last: Option<ChunkKey>, chunks: u64, began_unix_ms: u64, now_unix_ms: u64) {
-        if self.cursor.is_none() {
-            self.started_unix_ms = began_unix_ms;
-        }
-        let origin = self.origin.unwrap_or(LOWEST_KEY);
-        let has_wrapped = self.cursor.is_some_and(|cursor| cursor <= origin);
-        self.cursor = match last {
-            _ if has_wrapped => last.filter(|last| *last < origin),
-            Some(last) => Some(last),
-            None => self.origin.map(|_| LOWEST_KEY),
+    pub fn is_in_pass(&self) -> bool {
+        self.cursor.is_some() || self.sweep.is_some()
+    }
+
+    /// A unit that began at `began_unix_ms` has read `chunks`. If the pass went in the other order so far, as that of an older
+    /// release did, this unit has begun a new one.
+    pub fn advance(&mut self, reached: Reached, chunks: u64, began_unix_ms: u64, now_unix_ms: u64) {
+        let was_in_pass = match reached {
+            Reached::Key(_) => self.cursor.is_some(),
+            Reached::Place(_) => self.sweep.is_some(),
         };
+        if !was_in_pass {
+            (self.started_unix_ms, self.chunks) = (began_unix_ms, 0);
+        }
+        match reached {
+            Reached::Key(last) => (self.cursor, self.sweep) = (self.cursor_after(last), None),
+            Reached::Place(next) => (self.origin, self.cursor, self.sweep) = (None, None, next),
+        }
         self.chunks = self.chunks.saturating_add(chunks);
-        if self.cursor.is_none() {
+        if !self.is_in_pass() {
             self.chunks = 0;
             (self.previous_started_unix_ms, self.finished_unix_ms) = (self.started_unix_ms, now_unix_ms);
         }
     }
 
-    /// For heartbeats.
+    fn cursor_after(&self, last: Option<ChunkKey>) -> Option<ChunkKey> {
+        let origin = self.origin.unwrap_or(LOWEST_KEY);
+        let has_wrapped = self.cursor.is_some_and(|cursor| cursor <= origin);
+        match last {
+            _ if has_wrapped => last.filter(|last| *last < origin),
+            Some(last) => Some(last),
+            None => self.origin.map(|_| LOWEST_KEY),
+        }
+    }
+
+    /// For heartbeats. To every release, a cursor without an origin is a pass under way that covers no key yet.
     pub fn progress(&self) -> ScrubProgress {
         ScrubProgress {
             origin: self.origin.map(Into::into),
-            cursor: self.cursor.map(Into::into),
+            cursor: self.cursor.or(self.sweep.map(|_| LOWEST_KEY)).map(Into::into),
             chunks: self.chunks,
             started_unix_ms: self.started_unix_ms,
             previous_started_unix_ms: self.previous_started_unix_ms,
@@ -124,6 +155,7 @@ impl ScrubState {
             format: FORMAT,
             origin: self.origin.map(|key| key.to_string()),
             cursor: self.cursor.map(|key| key.to_string()),
+            sweep: self.sweep,
             chunks: self.chunks,
             started_unix_ms: self.started_unix_ms,
             previous_started_unix_ms: self.previous_started_unix_ms,
@@ -144,6 +176,7 @@ impl ScrubState {
         Some(Self {
             origin: key(file.origin)?,
             cursor: key(file.cursor)?,
+            sweep: file.sweep,
             chunks: file.chunks,
             started_unix_ms: file.started_unix_ms,
             previous_started_unix_ms: file.previous_started_unix_ms,
@@ -218,5 +251,16 @@ mod tests {
         {
             assert_eq!(ScrubState::decode(bad.as_bytes()), None, "{bad}");
         }
+    }
+
+    #[test]
+    fn the_cursor_of_a_sweep_reads_as_it_was_written() {
+        let golden = "{\"format\":1,\"origin\":null,\"cursor\":null,\"sweep\":{\"first_segment\":4,\"segment\":5,\
+             \"offset\":64,\"end_segment\":6,\"end_offset\":128},\"chunks\":0,\"started_unix_ms\":0,\
+             \"previous_started_unix_ms\":0,\"finished_unix_ms\":2}\n";
+        let sweep = SweepCursor { first_segment: 4, segment: 5, offset: 64, end_segment: 6, end_offset: 128 };
+        let state = ScrubState { sweep: Some(sweep), ..ScrubState::new(2) };
+        assert_eq!(ScrubState::decode(golden.as_bytes()), Some(state));
+        assert_eq!(state.encode(), golden.as_bytes());
     }
 }

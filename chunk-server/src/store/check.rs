@@ -2,6 +2,7 @@
 
 use chunk_format::tree::GroupHasher;
 use dfs_types::limits::MIB;
+use serde::{Deserialize, Serialize};
 
 use super::{ChunkKey, ChunkStore, StoreError};
 
@@ -52,14 +53,27 @@ fn check(store: &dyn ChunkStore, key: &ChunkKey, sealed_length: u64) -> Result<(
 }
 
 /// One unit of scrubbing.
-#[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Scrub {
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Scrub<Cursor = ChunkKey> {
     pub chunks: u64,
     pub bytes: u64,
     /// Chunks that were found to be bad. Quarantined ones are not read again.
     pub bad: Vec<(ChunkKey, String)>,
     /// Where to go on; none at the end of the store.
-    pub next: Option<ChunkKey>,
+    pub next: Option<Cursor>,
+}
+
+/// How far a pass of [`ChunkStore::sweep`] has come. It holds across restarts, and is a part of the file `SCRUB`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct SweepCursor {
+    /// The pass reads this segment and those above it, and then those below it.
+    pub first_segment: u32,
+    /// The place of the next record.
+    pub segment: u32,
+    pub offset: u64,
+    /// What lies here or above was written after the pass began.
+    pub end_segment: u32,
+    pub end_offset: u64,
 }
 
 /// Verifies chunks above `after` until `budget_bytes` are read. At least one chunk is done, so that
@@ -70,7 +84,7 @@ pub fn scrub(
     budget_bytes: u64,
 ) -> Result<Scrub, StoreError> {
     const PAGE: usize = 64;
-    let mut done = Scrub { next: after.copied(), ..Scrub::default() };
+    let mut done = Scrub { chunks: 0, bytes: 0, bad: Vec::new(), next: after.copied() };
     loop {
         let page = store.list(done.next.as_ref(), PAGE)?;
         for (key, meta) in &page {

@@ -6,6 +6,8 @@
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice};
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{FileExt, MetadataExt as _};
 use std::path::Path;
@@ -53,6 +55,8 @@ pub trait DiskFile: Send + Sync {
     fn read_direct(&self, _buffer: &mut [u8], _offset: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
+    /// Begins to read exactly this range into the page cache.
+    fn prefetch(&self, _range: Range<u64>) {}
     /// May take fewer bytes.
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
     /// The same from several slices, of which the first is not empty.
@@ -290,6 +294,15 @@ impl DiskFile for FsFile {
 
     fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         super::direct_io::read_exact_at(&self.file, buffer, offset)
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        // The kernel cuts each call to the device's readahead or its longest request, and this is the default of the former.
+        const STEP: u64 = 128 << 10;
+        for offset in range.clone().step_by(STEP as usize) {
+            let length = NonZeroU64::new(STEP.min(range.end - offset));
+            let _ = rustix::fs::fadvise(&self.file, offset, length, Advice::WillNeed);
+        }
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize> {

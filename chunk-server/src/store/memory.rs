@@ -1,7 +1,7 @@
 //! A store in memory, for tests of code that uses a store. It is also the shortest description of what a store does.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::{Bytes, BytesMut};
@@ -24,6 +24,7 @@ struct State {
     /// Positions of deletes: a put below one is refused.
     deleted: BTreeMap<ChunkKey, Position>,
     used: u64,
+    prefetched: Vec<Range<u64>>,
 }
 
 struct Chunk {
@@ -50,6 +51,11 @@ impl MemoryStore {
     /// Whether somebody still has bytes that were read from this chunk. For tests.
     pub fn is_in_use(&self, key: &ChunkKey) -> bool {
         !self.lock().chunks[key].bytes.is_unique()
+    }
+
+    /// The ranges of all calls of [`ChunkStore::prefetch`]. For tests.
+    pub fn prefetched(&self) -> Vec<Range<u64>> {
+        self.lock().prefetched.clone()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -93,6 +99,10 @@ impl ChunkStore for MemoryStore {
         let end = offset.checked_add(len as u64).filter(|end| *end <= chunk.meta.sealed_length);
         let end = end.ok_or_else(|| StoreError::OutOfRange(format!("{len} bytes at {offset}")))?;
         Ok(chunk.bytes.slice(offset as usize..end as usize))
+    }
+
+    fn prefetch(&self, _: &ChunkKey, range: Range<u64>) {
+        self.lock().prefetched.push(range);
     }
 
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {

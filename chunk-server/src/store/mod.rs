@@ -21,9 +21,14 @@ mod crash_tests;
 #[cfg(test)]
 pub mod faulty;
 #[cfg(test)]
+pub mod hard_disk;
+#[cfg(test)]
 pub mod suite;
 
+use std::ops::Range;
+
 use bytes::Bytes;
+use check::{Scrub, SweepCursor};
 pub use dfs_types::ChunkKey;
 use dfs_types::{DfsError, ErrorCode, Position};
 pub(crate) use read_buffers::MAX_READ_BYTES;
@@ -121,7 +126,7 @@ pub struct Usage {
 }
 
 /// What one call of [`ChunkStore::compact`] did.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Compaction {
     /// Segments removed. A segment that gives back its dead bytes as holes stays.
     pub segments_removed: u64,
@@ -129,6 +134,8 @@ pub struct Compaction {
     pub bytes_copied: u64,
     /// Bytes given back to the disk: 0 means there is nothing to do now.
     pub bytes_freed: u64,
+    /// Chunks that turned out to be bad as they were copied.
+    pub quarantined: Vec<ChunkKey>,
 }
 
 /// Where sealed chunks are kept. [`ChunkStoreExt`], `check::verify` and `check::scrub` are written over these methods.
@@ -156,6 +163,10 @@ pub trait ChunkStore: Send + Sync {
         self.read(key, offset, len)
     }
 
+    /// Has the disk begin to read this range of the sealed bytes into the page cache. A [`ChunkStore::read`] of it then triggers no
+    /// readahead of the kernel, which would run on into other chunks. Only advice: that read reports any error.
+    fn prefetch(&self, _key: &ChunkKey, _range: Range<u64>) {}
+
     /// The chaining values of the chunk's 64 KiB groups, as stored with it and checksummed; `Damaged`
     /// if the record around them does not check.
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError>;
@@ -164,6 +175,18 @@ pub trait ChunkStore: Send + Sync {
 
     /// At most `limit` chunks with keys above `after`, in order. Fewer than `limit` means the end.
     fn list(&self, after: Option<&ChunkKey>, limit: usize) -> Result<Vec<(ChunkKey, ChunkMeta)>, StoreError>;
+
+    /// One unit of a scrub in the order of the disk: about `budget_bytes` from the cursor on. Without a cursor a pass begins. When
+    /// it ends, each chunk that is not quarantined was hashed since then, here or as it was written.
+    ///
+    /// None: the store knows no better order than that of the keys (`check::scrub`).
+    fn sweep(
+        &self,
+        _from: Option<SweepCursor>,
+        _budget_bytes: u64,
+    ) -> Result<Option<Scrub<SweepCursor>>, StoreError> {
+        Ok(None)
+    }
 
     fn usage(&self) -> Result<Usage, StoreError>;
 

@@ -21,7 +21,17 @@ pub struct Sample {
 impl Sample {
     pub fn new(seed: u64, len: usize) -> Self {
         let mut dice = Dice::new(seed);
-        let bytes: Vec<u8> = (0..len).map(|_| dice.below(256) as u8).collect();
+        Self::of((0..len).map(|_| dice.below(256) as u8).collect())
+    }
+
+    /// Much quicker to make, because all but its first eight bytes are equal.
+    pub fn numbered(number: u64, len: usize) -> Self {
+        let mut bytes = vec![7; len];
+        bytes[..8].copy_from_slice(&number.to_be_bytes());
+        Self::of(bytes)
+    }
+
+    fn of(bytes: Vec<u8>) -> Self {
         let mut hasher = GroupHasher::new();
         hasher.update(&bytes);
         let (chunk, groups) = hasher.finish();

@@ -6,6 +6,7 @@
 //! Crash promise: that of the store inside. A refused call did nothing.
 
 use std::fs::File;
+use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -15,6 +16,7 @@ use dfs_types::Position;
 use server_kit::write_stalls::{PendingWrite, WriteStalls};
 use tokio::sync::{Notify, oneshot};
 
+use super::check::{Scrub, SweepCursor};
 use super::{Change, Changed, ChunkKey, ChunkMeta, ChunkStore, ChunkWriter, Compaction, StoreError, Usage};
 
 /// Behind a write that has been stalled for so long, others are refused. They would hang too, and leave no thread for reads.
@@ -165,6 +167,12 @@ impl ChunkStore for WatchedStore {
         self.shared.call(|store| store.read_direct(key, offset, len))
     }
 
+    fn prefetch(&self, key: &ChunkKey, range: Range<u64>) {
+        if self.shared.open().is_ok() {
+            self.shared.store.prefetch(key, range);
+        }
+    }
+
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {
         self.shared.call(|store| store.groups(key))
     }
@@ -176,6 +184,14 @@ impl ChunkStore for WatchedStore {
 
     fn list(&self, after: Option<&ChunkKey>, limit: usize) -> Result<Vec<(ChunkKey, ChunkMeta)>, StoreError> {
         self.shared.call(|store| store.list(after, limit))
+    }
+
+    fn sweep(
+        &self,
+        from: Option<SweepCursor>,
+        budget_bytes: u64,
+    ) -> Result<Option<Scrub<SweepCursor>>, StoreError> {
+        self.shared.call(|store| store.sweep(from, budget_bytes))
     }
 
     fn usage(&self) -> Result<Usage, StoreError> {

@@ -38,9 +38,7 @@ async fn rot_on_disk_is_found_quarantined_and_reported() {
     let told = |fault: &dfs_proto::v1::ChunkFault| fault.corrupt && fault.chunk_id[..] == chunk.id.0;
     cluster.metadata.until(|state| state.faults.iter().any(told).then_some(())).await;
     let is_verified = |beat: &dfs_proto::v1::HeartbeatRequest| {
-        beat.scrub
-            .as_ref()
-            .is_some_and(|scrub| scrub.origin.is_some() && scrub.verified_unix_ms(&key(&chunk)) > 0)
+        beat.scrub.as_ref().is_some_and(|scrub| scrub.verified_unix_ms(&key(&chunk)) > 0)
     };
     cluster.metadata.until(|state| state.heartbeats.values().any(is_verified).then_some(())).await;
     let error = cluster.get(&n1, cluster.get_grant(&n1, &chunk), &chunk, 0, 0).await.unwrap_err();

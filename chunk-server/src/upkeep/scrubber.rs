@@ -13,13 +13,15 @@ use super::{Pace, WHILE_OPENING, spread};
 use crate::blocking::BlockingPool;
 use crate::node::Node;
 use crate::node::identity::DataDir;
-use crate::node::scrub_state::ScrubStatus;
+use crate::node::scrub_state::{Reached, ScrubState, ScrubStatus};
 use crate::store::check::{self, Scrub};
 use crate::store::{ChunkKey, ChunkStore, StoreError};
 use crate::telemetry;
 
-/// What one unit reads.
+/// What one unit reads if it goes by key.
 const UNIT_BYTES: u64 = 4 * MIB;
+/// The same in the order of the disk. Users move the disk's head between two units, so each takes several times as long as a seek.
+pub const SWEEP_UNIT_BYTES: u64 = 16 * MIB;
 const WHILE_BUSY: Duration = Duration::from_secs(1);
 /// No disk notices this rate, so one that holds little is read more often than its period asks.
 const MIN_BYTES_PER_SEC: u64 = MIB;
@@ -89,7 +91,6 @@ impl Scrubber {
 }
 
 impl Work for Scrubber {
-    /// One unit: chunks of about 4 MiB together.
     async fn step(&mut self) -> Result<Next, DfsError> {
         if self.node.opened_store().is_none() {
             return Ok(Next::After(WHILE_OPENING));
@@ -106,11 +107,9 @@ impl Work for Scrubber {
             (self.status.clock().monotonic_millis(), self.status.clock().unix_millis());
         let (mut state, incarnation) = (self.status.state(), self.node.incarnation);
         let unit = move || {
-            if state.origin.is_none() && state.cursor.is_none() {
-                state.origin = choose_origin(&*store, incarnation)?;
-            }
             let used = store.usage()?.used;
-            Ok::<_, StoreError>((state, scrub_once(&*store, &state.resume_after())?, used))
+            let done = scrub_once(&*store, &mut state, incarnation)?;
+            Ok::<_, StoreError>((state, done, used))
         };
         let (mut state, done, used) = self.pool.run(unit).await?;
         for (key, why) in &done.bad {
@@ -123,7 +122,7 @@ impl Work for Scrubber {
         self.status.publish(state);
 
         let mut pause = pause_after(&self.pace, used, done.bytes, self.since(began));
-        if state.cursor.is_none() {
+        if !state.is_in_pass() {
             pause += self.pace.scrub_idle;
         }
         if self.saved_at.is_none_or(|saved_at| self.since(saved_at) + pause >= self.save_interval) {
@@ -134,9 +133,31 @@ impl Work for Scrubber {
     }
 }
 
+/// A [`Scrub`] in either order.
+struct Unit {
+    chunks: u64,
+    bytes: u64,
+    bad: Vec<(ChunkKey, String)>,
+    next: Reached,
+}
+
 /// Quarantines, durably, every bad chunk the walk found.
-fn scrub_once(store: &dyn ChunkStore, after: &ChunkKey) -> Result<Scrub, StoreError> {
-    let mut done = check::scrub(store, Some(after), UNIT_BYTES)?;
+fn scrub_once(
+    store: &dyn ChunkStore,
+    state: &mut ScrubState,
+    incarnation: Incarnation,
+) -> Result<Unit, StoreError> {
+    let mut done = match store.sweep(state.sweep, SWEEP_UNIT_BYTES)? {
+        Some(Scrub { chunks, bytes, bad, next }) => Unit { chunks, bytes, bad, next: Reached::Place(next) },
+        None => {
+            if state.origin.is_none() && state.cursor.is_none() {
+                state.origin = choose_origin(store, incarnation)?;
+            }
+            let Scrub { chunks, bytes, bad, next } =
+                check::scrub(store, Some(&state.resume_after()), UNIT_BYTES)?;
+            Unit { chunks, bytes, bad, next: Reached::Key(next) }
+        }
+    };
     for (key, why) in std::mem::take(&mut done.bad) {
         if super::quarantine_if_still_bad(store, &key)? {
             done.bad.push((key, why));
@@ -156,7 +177,7 @@ fn pause_after(pace: &Pace, used: u64, bytes: u64, took: Duration) -> Duration {
     spread(bytes, per_sec.max(MIN_BYTES_PER_SEC)).saturating_sub(took).max(took)
 }
 
-/// Where the passes of this node begin, so that nodes read the copies of a chunk at different times. None: the store is
+/// Where the passes by key of this node begin, so that nodes read the copies of a chunk at different times. None: the store is
 /// empty.
 ///
 /// Keys begin with the realm, and most clusters have few. A random key would lie between two realms, and all nodes would

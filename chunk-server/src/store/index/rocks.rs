@@ -100,6 +100,8 @@ fn options() -> Options {
     // The default of 4 MiB is much on a disk that is nearly full.
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_log_file_size(1 << 20);
+    // By default RocksDB writes statistics into its LOG every ten minutes, which wakes an idle disk.
+    options.set_stats_dump_period_sec(0);
     options.set_paranoid_checks(true);
     // By default RocksDB ends the replay of a log silently at the first wrong byte. A record that was cut off at the end is
     // normal after a crash. A wrong record before the end is damage, and the records behind it must not be lost in silence.

@@ -41,7 +41,17 @@ impl SegmentStore {
         let id = match victim {
             Some(Victim::Move(id)) => id,
             Some(Victim::Holes(id)) => {
-                let pass = HolePass::new(core, &mut state, id)?;
+                let file = match state.segment(id).file.clone() {
+                    Some(file) => Ok(file),
+                    // It is sealed, so only compaction could change what has made it the victim.
+                    None => {
+                        drop(state);
+                        let file = core.file(id);
+                        state = core.lock();
+                        file
+                    }
+                };
+                let pass = HolePass::new(core, &mut state, id, file)?;
                 drop(state);
                 return Ok(Some(pass.run()?).filter(|done| done.bytes_freed > 0));
             }

@@ -59,8 +59,12 @@ pub struct HolePass<'a> {
 
 impl<'a> HolePass<'a> {
     /// For a segment that `can_punch`. The lock must be released before the pass is run or dropped.
-    pub fn new(core: &'a Core, state: &mut State, id: u32) -> Result<Self, StoreError> {
-        let file = state.file(core.disk.as_ref(), id);
+    pub fn new(
+        core: &'a Core,
+        state: &mut State,
+        id: u32,
+        file: io::Result<Arc<dyn DiskFile>>,
+    ) -> Result<Self, StoreError> {
         let listed = state.listed(id);
         let segment = state.segment(id);
         segment.backlog.failures += u8::from(file.is_err());

@@ -2,19 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
 
 use chunk_format::record::Poison;
 
 use super::ballast::find_ballast;
 use super::open::each_row;
 use super::report::OpenReport;
-use super::scan::{foreign_format, read_identity};
+use super::scan::{Identity, read_identity};
 use super::state::{Phase, Segment, parse_name, poison_name, segment_name};
 use super::{Core, io_error};
 use crate::store::StoreError;
 use crate::store::disk::{Disk, DiskFile, read_exact_at};
 use crate::store::index::rows;
+
+/// Headers that are read at once. A SATA disk reorders up to 32 requests, which shortens its seeks.
+pub const HEADER_READERS: usize = 32;
+/// Fewer are not worth a thread.
+const SEGMENTS_PER_READER: usize = 8;
 
 /// The marks beside segments that failed.
 #[derive(Default)]
@@ -45,15 +52,17 @@ pub fn load(core: &Core, report: &mut OpenReport) -> Result<Marks, StoreError> {
         }
     }
     let sealed = sealed_segments(core, &segments)?;
+    let loaded = in_parallel(&Vec::from_iter(segments.iter().copied()), |id| {
+        let is_sealed = !poisons.contains_key(&id) && sealed.contains(&id);
+        load_segment(core, id, if is_sealed { Phase::Sealed } else { Phase::Recovering })
+    });
     let mut state = core.lock();
     state.ballast = find_ballast(core.disk.as_ref());
     state.last_segment = segments.last().copied().unwrap_or(0);
-    for id in segments {
-        let phase = match !poisons.contains_key(&id) && sealed.contains(&id) {
-            true => Phase::Sealed,
-            false => Phase::Recovering,
-        };
-        state.segments.insert(id, load_segment(core, id, phase, report)?);
+    for (id, loaded) in loaded {
+        let (segment, is_damaged) = loaded?;
+        report.damaged += u64::from(is_damaged);
+        state.segments.insert(id, segment);
     }
     Ok(Marks { poisons, unknown })
 }
@@ -94,16 +103,36 @@ fn sealed_segments(core: &Core, existing: &BTreeSet<u32>) -> Result<BTreeSet<u32
     Ok(sealed)
 }
 
-fn load_segment(core: &Core, id: u32, phase: Phase, report: &mut OpenReport) -> Result<Segment, StoreError> {
+/// The results of `work` for all `ids`, in their order. Each thread takes the next id, so the disk gets requests that lie close
+/// together.
+fn in_parallel<T: Send>(ids: &[u32], work: impl Fn(u32) -> T + Sync) -> BTreeMap<u32, T> {
+    let (next, done) = (AtomicUsize::new(0), Mutex::new(BTreeMap::new()));
+    let run = || {
+        while let Some(id) = ids.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let result = work(*id);
+            done.lock().unwrap_or_else(PoisonError::into_inner).insert(*id, result);
+        }
+    };
+    thread::scope(|scope| {
+        for _ in 1..HEADER_READERS.min(ids.len() / SEGMENTS_PER_READER) {
+            // If there are no more threads, fewer do the work.
+            let _ = thread::Builder::new().spawn_scoped(scope, run);
+        }
+        run();
+    });
+    done.into_inner().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Also says whether its header is damaged.
+fn load_segment(core: &Core, id: u32, phase: Phase) -> Result<(Segment, bool), StoreError> {
     let file = open_file(core, id)?;
-    if let Some(format) = foreign_format(file.as_ref()) {
-        return Err(StoreError::Refused(format!(
-            "segment {id} is of format {format}, which this release does not know: start the one that wrote it"
-        )));
-    }
-    let identity = read_identity(file.as_ref());
-    match identity {
-        Some((_, Some(header)))
+    let (tag, is_damaged) = match read_identity(file.as_ref()) {
+        Identity::ForeignFormat(format) => {
+            return Err(StoreError::Refused(format!(
+                "segment {id} is of format {format}, which this release does not know: start the one that wrote it"
+            )));
+        }
+        Identity::Header(header)
             if header.segment != id || header.incarnation != core.settings.incarnation =>
         {
             let why = format!(
@@ -112,16 +141,18 @@ fn load_segment(core: &Core, id: u32, phase: Phase, report: &mut OpenReport) -> 
             );
             return Err(StoreError::Refused(why));
         }
-        Some((_, Some(_))) => {}
-        Some((_, None)) | None => report.damaged += 1,
-    }
+        Identity::Header(header) => (Some(header.tag), false),
+        Identity::Damaged(tag) => (tag, true),
+    };
     let length = file.length().map_err(|error| io_error(id, &error))?;
     let taken = file.taken().map_err(|error| io_error(id, &error))?;
-    let tag = identity.map_or([0; 16], |(tag, _)| tag);
-    let headless = matches!(identity, Some((_, None)));
+    let headless = is_damaged && tag.is_some();
     let holes = length.saturating_sub(taken);
     let file = (phase == Phase::Recovering).then_some(file);
-    Ok(Segment { headless, holes, ..Segment::new(file, tag, phase, length) })
+    Ok((
+        Segment { headless, holes, ..Segment::new(file, tag.unwrap_or_default(), phase, length) },
+        is_damaged,
+    ))
 }
 
 fn open_file(core: &Core, id: u32) -> Result<Arc<dyn DiskFile>, StoreError> {

@@ -7,6 +7,8 @@
 //! | `writer`, `room`, `commit` | store a chunk: receive it, find its place, make it durable |
 //! | `direct` | write large chunks past the page cache |
 //! | `change` | touch, delete, quarantine |
+//! | `files` | open a segment outside the lock |
+//! | `sweep`, `sweep_list` | the scrub, by segment and offset |
 //! | `seal`, `scan` | close a segment; walk through one |
 //! | `compact`, `move_out`, `holes`, `backlog` | give space back |
 //! | `open`, `load`, `recover`, `replay` | a start, and the rebuild of the index |
@@ -54,6 +56,7 @@ mod commit;
 mod compact;
 mod damaged_index;
 mod direct;
+mod files;
 mod holes;
 mod load;
 mod move_out;
@@ -66,8 +69,12 @@ mod room;
 mod scan;
 mod seal;
 mod state;
+mod sweep;
+mod sweep_list;
 mod writer;
 
+#[cfg(test)]
+mod cold_tests;
 #[cfg(test)]
 mod direct_tests;
 #[cfg(test)]
@@ -79,9 +86,12 @@ mod index_tests;
 #[cfg(test)]
 mod rot_tests;
 #[cfg(test)]
-pub(super) mod tests;
+mod sweep_tests;
+#[cfg(test)]
+pub(crate) mod tests;
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Condvar, Mutex};
@@ -94,7 +104,8 @@ use chunk_format::tree::{group_count, root_of_groups};
 use dfs_types::limits::{GIB, MIB};
 use dfs_types::{Entropy, Incarnation, Position};
 
-use super::disk::{Disk, FsDisk, read_exact_at, read_exact_direct};
+use super::check::{Scrub, SweepCursor};
+use super::disk::{Disk, DiskFile, FsDisk, read_exact_at, read_exact_direct};
 use super::index::Index;
 use super::index::rocks::RocksIndex;
 use super::index::rows::{self, ChunkRow};
@@ -105,6 +116,7 @@ use ballast::make_room_to_open;
 use direct::DirectBuffers;
 pub use report::{Fault, OpenReport};
 use state::State;
+use sweep_list::SweepList;
 
 /// What an operator may set, and the identity of the directory. Sizes are in bytes.
 #[derive(Clone, Debug)]
@@ -166,9 +178,14 @@ struct Core {
     compacting: Mutex<()>,
     /// Rises before holes are punched, so that a read can tell that it may have met one.
     punches: AtomicU64,
+    /// Held by the one who sweeps, before `compacting`.
+    sweep_list: Mutex<Option<SweepList>>,
     read_buffers: ReadBuffers,
     direct_buffers: DirectBuffers,
 }
+
+/// [`Core::file`] or [`Core::file_to_check`].
+type OpenFile = fn(&Core, u32) -> io::Result<Arc<dyn DiskFile>>;
 
 /// An index with chunks beside a folder without a single file: the folder is a mount point, and its disk is missing.
 fn had_no_chunks(index: &RocksIndex, segments: &Path) -> Result<(), StoreError> {
@@ -250,9 +267,10 @@ impl SegmentStore {
         key: &ChunkKey,
         offset: u64,
         len: usize,
-        fill: fn(&dyn super::disk::DiskFile, &mut [u8], u64) -> io::Result<()>,
+        open: OpenFile,
+        fill: fn(&dyn DiskFile, &mut [u8], u64) -> io::Result<()>,
     ) -> Result<Bytes, StoreError> {
-        self.with_chunk(key, |row, file| {
+        self.with_chunk(key, open, |row, file| {
             if offset.checked_add(len as u64).is_none_or(|end| end > row.sealed_length) {
                 return Err(StoreError::OutOfRange(format!(
                     "{len} bytes at {offset} of {}",
@@ -270,15 +288,14 @@ impl SegmentStore {
     fn with_chunk<T>(
         &self,
         key: &ChunkKey,
-        work: impl Fn(&ChunkRow, &dyn super::disk::DiskFile) -> Result<T, StoreError>,
+        open: OpenFile,
+        work: impl Fn(&ChunkRow, &dyn DiskFile) -> Result<T, StoreError>,
     ) -> Result<T, StoreError> {
         let mut tries = 0;
         loop {
             let punches = self.core.punches.load(Ordering::SeqCst);
             let row = rows::chunk_row(self.core.index.as_ref(), key)?.ok_or(StoreError::NotFound)?;
-            // Not in the match: the lock would be held while the disk reads.
-            let file = self.core.lock().file(self.core.disk.as_ref(), row.place.segment);
-            match file {
+            match open(&self.core, row.place.segment) {
                 Ok(file) => {
                     let done = work(&row, file.as_ref());
                     if tries < 10 && self.gave_way(key, &row, punches)? {
@@ -289,7 +306,7 @@ impl SegmentStore {
                 }
                 // The segment was compacted after the row was read, so there is a newer row.
                 Err(error) if error.kind() == io::ErrorKind::NotFound && tries < 10 => tries += 1,
-                Err(error) => return Err(io_error(row.place.segment, &error)),
+                Err(error) => return Err(files::open_error(row.place.segment, &error)),
             }
         }
     }
@@ -319,15 +336,24 @@ impl ChunkStore for SegmentStore {
     }
 
     fn read(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
-        self.read_range(key, offset, len, read_exact_at)
+        self.read_range(key, offset, len, Core::file, read_exact_at)
     }
 
     fn read_direct(&self, key: &ChunkKey, offset: u64, len: usize) -> Result<Bytes, StoreError> {
-        self.read_range(key, offset, len, read_exact_direct)
+        self.read_range(key, offset, len, Core::file_to_check, read_exact_direct)
+    }
+
+    fn prefetch(&self, key: &ChunkKey, range: Range<u64>) {
+        let _ = self.with_chunk(key, Core::file, |row, file| {
+            let at =
+                |offset: u64| row.place.offset + RECORD_HEADER_BYTES as u64 + offset.min(row.sealed_length);
+            file.prefetch(at(range.start)..at(range.end));
+            Ok(())
+        });
     }
 
     fn groups(&self, key: &ChunkKey) -> Result<Vec<[u8; 32]>, StoreError> {
-        self.with_chunk(key, |row, file| {
+        self.with_chunk(key, Core::file, |row, file| {
             let read = |offset, len| {
                 let mut bytes = vec![0u8; len];
                 read_exact_at(file, &mut bytes, row.place.offset + offset)
@@ -375,6 +401,14 @@ impl ChunkStore for SegmentStore {
             .iter()
             .map(|(key, value)| Ok((rows::key_of_row(key)?, ChunkRow::decode(value)?.meta())))
             .collect()
+    }
+
+    fn sweep(
+        &self,
+        from: Option<SweepCursor>,
+        budget_bytes: u64,
+    ) -> Result<Option<Scrub<SweepCursor>>, StoreError> {
+        self.sweep_once(from, budget_bytes).map(Some)
     }
 
     fn usage(&self) -> Result<Usage, StoreError> {

@@ -1,4 +1,5 @@
-//! Moves what is still needed out of one segment and removes the file.
+//! Moves what is still needed out of one segment and removes the file. It hashes each chunk that it copies, and the scrub relies
+//! on that.
 //!
 //! Crash promise: the file is removed only when every copy is durable and every row that points to a copy is on disk.
 //! A delete record goes only with, or after, the last segment that may hold an older data record of its chunk. Its
@@ -31,15 +32,23 @@ pub struct MoveOut<'a> {
     copied: u64,
     /// The number of delete records that are not needed once this segment is gone.
     spared: u64,
+    quarantined: Vec<ChunkKey>,
 }
 
 impl<'a> MoveOut<'a> {
     pub fn new(core: &'a Arc<Core>, id: u32) -> Result<Self, StoreError> {
-        let mut state = core.lock();
-        let file = state.file(core.disk.as_ref(), id).map_err(|error| io_error(id, &error))?;
-        let tag = state.segment(id).tag;
-        drop(state);
-        Ok(Self { core, id, file, tag, round: Round::new(core), copied: 0, spared: 0 })
+        let file = core.file(id).map_err(|error| io_error(id, &error))?;
+        let tag = core.lock().segment(id).tag;
+        Ok(Self {
+            core,
+            id,
+            file,
+            tag,
+            round: Round::new(core),
+            copied: 0,
+            spared: 0,
+            quarantined: Vec::new(),
+        })
     }
 
     pub fn run(mut self) -> Result<Compaction, StoreError> {
@@ -90,6 +99,7 @@ impl<'a> MoveOut<'a> {
         };
         if !sound && !quarantined {
             tracing::error!(segment = self.id, %key, "a chunk is bad; it is quarantined");
+            self.quarantined.push(*key);
         }
         extent.write_groups(&record.groups)?;
         self.copied += record.header.extent_bytes();
@@ -248,7 +258,8 @@ impl<'a> MoveOut<'a> {
         if segment.rows != 0 || (damaged && segment.live > spared) {
             segment.stuck = true;
             tracing::error!(segment = self.id, chunks = segment.rows, "a segment cannot be compacted away");
-            return Ok(Compaction { bytes_copied: self.copied, ..Compaction::default() });
+            let (bytes_copied, quarantined) = (self.copied, self.quarantined);
+            return Ok(Compaction { bytes_copied, quarantined, ..Compaction::default() });
         }
         let freed = segment.taken();
         drop(state);
@@ -268,7 +279,12 @@ impl<'a> MoveOut<'a> {
         state.segments.remove(&self.id);
         drop(state);
         self.forget()?;
-        Ok(Compaction { segments_removed: 1, bytes_copied: self.copied, bytes_freed: freed })
+        Ok(Compaction {
+            segments_removed: 1,
+            bytes_copied: self.copied,
+            bytes_freed: freed,
+            quarantined: self.quarantined,
+        })
     }
 
     /// Removes the segment from the lists in the index. Walks through the file, which is still open, to find the chunks.

@@ -50,6 +50,7 @@ impl SegmentStore {
             changed: Condvar::new(),
             compacting: Mutex::new(()),
             punches: AtomicU64::new(0),
+            sweep_list: Mutex::new(None),
             read_buffers: ReadBuffers::default(),
             direct_buffers: DirectBuffers::default(),
         };
@@ -96,7 +97,8 @@ impl Opening<'_> {
         let complete = rows::complete_row(&self.core.settings.incarnation);
         batch.put(rows::COMPLETE_ROW_KEY.to_vec(), complete);
         self.core.index.write(&batch, true)?;
-        let state = self.core.lock();
+        let mut state = self.core.lock();
+        state.has_unswept_segments = !found.sealed.is_empty();
         self.report.segments = state.segments.len() as u64;
         self.report.chunks = state.chunks;
         Ok(self.report)

@@ -5,6 +5,7 @@
 //! confirms one that was not stored.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -86,6 +87,10 @@ impl DiskFile for ReadOnlyFile {
 
     fn read_direct(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.0.read_direct(buffer, offset)
+    }
+
+    fn prefetch(&self, range: Range<u64>) {
+        self.0.prefetch(range);
     }
 
     fn write_at(&self, bytes: &[u8], _: u64) -> io::Result<usize> {

@@ -125,7 +125,6 @@ pub fn counts(sequence: Option<u64>, poison: Option<&Poison>) -> bool {
 }
 
 pub fn file_of(core: &Core, id: u32) -> Result<(Arc<dyn DiskFile>, SegmentTag), StoreError> {
-    let mut state = core.lock();
-    let file = state.file(core.disk.as_ref(), id).map_err(|error| io_error(id, &error))?;
-    Ok((file, state.segment(id).tag))
+    let file = core.file(id).map_err(|error| io_error(id, &error))?;
+    Ok((file, core.lock().segment(id).tag))
 }

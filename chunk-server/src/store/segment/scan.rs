@@ -26,25 +26,30 @@ pub struct Scanned {
     pub groups: Vec<[u8; 32]>,
 }
 
-/// Reads which segment a file is. If its header is damaged, the first record gives the tag. None if both are damaged.
-pub fn read_identity(file: &dyn DiskFile) -> Option<(SegmentTag, Option<SegmentHeader>)> {
+/// Which segment a file is.
+pub enum Identity {
+    Header(SegmentHeader),
+    /// Another release wrote it, and says so in a sound header.
+    ForeignFormat(u8),
+    /// Its header is damaged. The first record gives the tag, unless that is damaged too.
+    Damaged(Option<SegmentTag>),
+}
+
+pub fn read_identity(file: &dyn DiskFile) -> Identity {
     let mut bytes = [0u8; SEGMENT_HEADER_BYTES];
-    if read_exact_at(file, &mut bytes, 0).is_ok()
-        && let Ok(header) = SegmentHeader::decode(&bytes)
-    {
-        return Some((header.tag, Some(header)));
+    // The disk may fail for a moment, and without its header a segment is moved.
+    if (0..2).any(|_| read_exact_at(file, &mut bytes, 0).is_ok()) {
+        if let Some(format) = SegmentHeader::unknown_format(&bytes) {
+            return Identity::ForeignFormat(format);
+        }
+        if let Ok(header) = SegmentHeader::decode(&bytes) {
+            return Identity::Header(header);
+        }
     }
     // The first record has a fixed place, so this cannot be a part of a chunk that looks like a record.
     let mut bytes = [0u8; RECORD_HEADER_BYTES];
-    read_exact_at(file, &mut bytes, SEGMENT_HEADER_BYTES as u64).ok()?;
-    RecordHeader::decode(&bytes, None).ok().map(|header| (header.tag, None))
-}
-
-/// The format of a segment that another release wrote, if it says so in a sound header.
-pub fn foreign_format(file: &dyn DiskFile) -> Option<u8> {
-    let mut bytes = [0u8; SEGMENT_HEADER_BYTES];
-    read_exact_at(file, &mut bytes, 0).ok()?;
-    SegmentHeader::unknown_format(&bytes)
+    let read = read_exact_at(file, &mut bytes, SEGMENT_HEADER_BYTES as u64).ok();
+    Identity::Damaged(read.and_then(|()| RecordHeader::decode(&bytes, None).ok()).map(|header| header.tag))
 }
 
 /// Whether nothing was ever written behind the header of a segment. If it cannot be read, the answer is no.

@@ -2,14 +2,13 @@
 //! next commit. It keeps nothing for each chunk, except for a bounded list of dead records (`backlog`).
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::io;
 use std::sync::{Arc, MutexGuard};
 
 use chunk_format::record::{RECORD_HEADER_BYTES, RecordPlace, SEGMENT_HEADER_BYTES, SegmentTag};
 
 use super::Core;
 use super::backlog::Backlog;
-use crate::store::disk::{Disk, DiskFile};
+use crate::store::disk::DiskFile;
 use crate::store::index::IndexBatch;
 use crate::store::index::rows::{ChunkRow, TombstoneRow};
 use crate::store::{ChunkKey, StoreError};
@@ -184,6 +183,8 @@ pub struct State {
     pub dead_records: BTreeMap<RecordPlace, u64>,
     /// The file system has refused to punch a hole.
     pub cannot_punch: bool,
+    /// The start found sealed segments that the index did not have, and that a sweep may have passed over.
+    pub has_unswept_segments: bool,
     /// Sealed segments with an open file, oldest first.
     open_sealed: VecDeque<u32>,
 }
@@ -193,17 +194,13 @@ impl State {
         self.segments.get_mut(&id).expect("a segment in use is not removed")
     }
 
-    /// The file of a segment. It is opened if necessary.
-    pub fn file(&mut self, disk: &dyn Disk, id: u32) -> io::Result<Arc<dyn DiskFile>> {
-        let segment = self.segments.get_mut(&id).ok_or(io::ErrorKind::NotFound)?;
-        if let Some(file) = &segment.file {
-            return Ok(file.clone());
+    /// Keeps a file that was opened without the lock, unless its segment is gone or has one by now.
+    pub fn keep_open(&mut self, id: u32, file: &Arc<dyn DiskFile>) {
+        if let Some(segment) = self.segments.get_mut(&id).filter(|segment| segment.file.is_none()) {
+            segment.file = Some(file.clone());
+            self.open_sealed.push_back(id);
+            self.close_some();
         }
-        let file = disk.open(&segment_name(id))?;
-        segment.file = Some(file.clone());
-        self.open_sealed.push_back(id);
-        self.close_some();
-        Ok(file)
     }
 
     /// A segment was sealed: its file may be closed when others need the place.

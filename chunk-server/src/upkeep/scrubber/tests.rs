@@ -7,8 +7,12 @@ use dfs_types::limits::GIB;
 use dfs_types::{Clock, ClusterId, NodeId, OsEntropy, Position, RealmId};
 
 use super::*;
-use crate::node::scrub_state::ScrubState;
+use crate::store::disk::{Disk, write_all_at};
+use crate::store::hard_disk::HardDisk;
+use crate::store::index::memory::MemoryIndex;
 use crate::store::memory::MemoryStore;
+use crate::store::segment::{self, SegmentStore};
+use crate::store::suite::Sample;
 
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -66,11 +70,15 @@ impl Machine {
     }
 
     fn start(&self, incarnation: u8) -> Scrubber {
+        self.start_with(Arc::new(self.store.clone()), incarnation)
+    }
+
+    fn start_with(&self, store: Arc<dyn ChunkStore>, incarnation: u8) -> Scrubber {
         let id = NodeId::new("n1").unwrap();
         let mut data_dir = DataDir::open(self.folder.path(), &id, &*self.clock, &OsEntropy).unwrap();
         data_dir.format().unwrap();
         let node = Node::new(id, Incarnation([incarnation; 16]), ClusterId([1; 16]), self.clock.clone());
-        node.open_store(Arc::new(self.store.clone()));
+        node.open_store(store);
         let status = ScrubStatus::load(self.folder.path(), self.clock.clone());
         let data_dir = Arc::new(Mutex::new(data_dir));
         Scrubber::new(Arc::new(node), BlockingPool::new(), Pace::default(), data_dir, status)
@@ -136,6 +144,45 @@ async fn a_copy_is_reported_as_verified_when_it_was_read_and_not_before() {
             assert_eq!(state.progress().verified_unix_ms(key), expected, "{key} in {state:?}");
         }
     }
+}
+
+/// The key of the old cursor says nothing about the order of the disk, and a sweep's cursor nothing about a key.
+#[tokio::test]
+async fn a_sweep_that_follows_a_pass_by_key_claims_nothing_before_its_end() {
+    let (machine, disk) = (Machine::new(), Arc::new(HardDisk::default()));
+    let (index, settings) = (Arc::new(MemoryIndex::default()), segment::tests::settings());
+    let store = Arc::new(SegmentStore::open(disk.clone(), index, Arc::new(OsEntropy), settings).unwrap().0);
+    // Each has a segment of its own, and together they take two units.
+    let samples: Vec<_> = (0..12).map(|number| Sample::numbered(number, 1 << 20)).collect();
+    for sample in &samples {
+        sample.put(&*store, 1).unwrap();
+    }
+    for name in disk.list().unwrap() {
+        write_all_at(disk.open(&name).unwrap().as_ref(), &[0], 1000).unwrap();
+    }
+    drop(machine.start(1));
+    // As 7d1a94e7 wrote it, with a cursor that covers all these keys.
+    let key = |byte: &str| format!("07070707-0707-0707-0707-070707070707/{}", byte.repeat(32));
+    let (origin, cursor) = (key("00"), key("ff"));
+    let file = format!(
+        r#"{{"format":1,"origin":"{origin}","cursor":"{cursor}","chunks":9,"started_unix_ms":3,"previous_started_unix_ms":1,"finished_unix_ms":2}}"#
+    );
+    std::fs::write(machine.folder.path().join("SCRUB"), file).unwrap();
+    let verified = |state: ScrubState| {
+        samples.iter().map(|sample| state.progress().verified_unix_ms(&sample.key)).collect::<BTreeSet<_>>()
+    };
+    let quarantined =
+        || samples.iter().filter(|one| store.get(&one.key).unwrap().unwrap().quarantined).count();
+
+    let mut scrubber = machine.start_with(store.clone(), 1);
+    assert_eq!(verified(scrubber.status.state()), [3].into());
+    let state = machine.unit(&mut scrubber).await;
+    let started = machine.clock.unix_millis();
+    assert_eq!((verified(state), state.chunks, quarantined()), ([1].into(), 8, 8));
+    assert!(state.progress().cursor.is_some(), "the console shows no pass");
+    drop(scrubber);
+    let state = machine.unit(&mut machine.start_with(store.clone(), 1)).await;
+    assert_eq!((verified(state), state.is_in_pass(), quarantined()), ([started].into(), false, 12));
 }
 
 #[tokio::test]
