@@ -260,6 +260,7 @@ await journey({
     await start("m1");
     await link(carla, "Files").waitFor();
     await sees(region(admin, "Capacity"), "free");
+    await sees(region(admin, "Capacity"), "of files fit with");
     await gone(mark(carla));
   },
 

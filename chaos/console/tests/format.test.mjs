@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { inConsole } from "../../../gateway/console/cluster/remedies.js";
+import { storableLines } from "../../../gateway/console/cluster/storable.js";
 import { ApiError, account } from "../../../gateway/console/lib/api.js";
 import { errorText, exactDuration, shown } from "../../../gateway/console/lib/format.js";
 
@@ -63,4 +64,17 @@ test("a change that may have been made says so", () => {
 
 test("a retention is not rounded", () => {
   assert.deepEqual([0, "86400000", 129_600_000].map(exactDuration), ["0 seconds", "1 day", "1 day 12 hours"]);
+});
+
+test("the space that is left is told in files, and only if the leader has sent it", () => {
+  assert.deepEqual(storableLines({}), []);
+  assert.deepEqual(storableLines({ storable: { bytes: "0", policy: { target: 1 } } }), [
+    "No more files fit with 1 copy",
+  ]);
+  const storable = { bytes: "1073741824", policy: { target: 3 } };
+  const storableWithCode = { bytes: "2147483648", policy: { target: 3, dataShards: 4, parityShards: 2 } };
+  assert.deepEqual(storableLines({ storable, storableWithCode }), [
+    "About 1 GiB of files fit with 3 copies",
+    "About 2 GiB of files fit with erasure code 4+2, which could be the default",
+  ]);
 });

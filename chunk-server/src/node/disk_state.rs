@@ -32,7 +32,8 @@ pub(super) fn log_change(before: DiskState, now: DiskState, usage: &Usage) {
             used,
             reclaimable,
             capacity,
-            "the disk is full, and reads and deletes go on: delete files or add a chunk server"
+            "the disk is full, and reads and deletes go on: `dfsctl cluster check` says how to get space, with more disks or \
+             with fewer copies"
         ),
         DiskState::ReadOnly => tracing::error!("the disk takes no writes: repair or replace it"),
         DiskState::Ok if before != DiskState::Unspecified => {

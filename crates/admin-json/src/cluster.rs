@@ -6,7 +6,7 @@ use dfs_types::ClusterId;
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::{Dialect, EndedFinding, FailuresSurvived, Finding, Gateway, Member, Node};
+use crate::{Dialect, EndedFinding, FailuresSurvived, Finding, Gateway, Member, Node, StorableSpace};
 
 /// The state of the cluster.
 #[derive(Serialize, ToSchema)]
@@ -59,6 +59,12 @@ pub struct ClusterStatus {
     pub kept_bytes: Option<u64>,
     /// What new chunks may take on the nodes that are up. Null if no node has a current figure.
     pub free_bytes: Option<u64>,
+    /// What a new bucket gets if it names no policy. Null if the leader's release does not say.
+    pub default_redundancy: Option<DefaultRedundancy>,
+    /// How much can still be stored under that default. Null while the leader lacks the free space of a running chunk server.
+    pub storable: Option<StorableSpace>,
+    /// The same under the erasure code that suits the disks. Null unless that is as safe as the default, and stores more.
+    pub storable_with_code: Option<StorableSpace>,
     /// What compaction can reclaim.
     pub reclaimable_bytes: u64,
     /// Null if there are no chunks, or a new leader has not looked at all of them yet.
@@ -78,6 +84,18 @@ pub struct ClusterStatus {
     pub inconsistent: Vec<InconsistentRow>,
     /// Null if no recovery is open.
     pub recovery: Option<OpenRecovery>,
+}
+
+/// The copies or the erasure code of new buckets.
+#[derive(Serialize, ToSchema)]
+pub struct DefaultRedundancy {
+    /// Copies. With an erasure code, those of small files.
+    pub target: u32,
+    pub min_ack: u32,
+    /// Such as `4+2`. Null: copies.
+    pub erasure: Option<String>,
+    /// False: one copy for each disk, up to three. Such buckets get more copies when disks join.
+    pub chosen: bool,
 }
 
 /// How many disks, or machines, or zones may fail at once with every chunk still readable. Metadata servers are left out.
@@ -198,6 +216,14 @@ impl ClusterStatus {
             trash_bytes: status.trash_bytes,
             kept_bytes: status.kept_bytes,
             free_bytes: free_bytes(status),
+            default_redundancy: status.default_redundancy.map(|policy| DefaultRedundancy {
+                target: policy.target,
+                min_ack: policy.min_ack,
+                erasure: policy.erasure().map(|code| code.to_string()),
+                chosen: status.default_redundancy_chosen,
+            }),
+            storable: health.storable.map(StorableSpace::from),
+            storable_with_code: health.storable_with_code.map(StorableSpace::from),
             reclaimable_bytes: reclaimable_bytes(status),
             fault_tolerance: status.fault_tolerance.as_ref().map(|may| FaultTolerance {
                 nodes: may.nodes.unwrap_or(may.disks),

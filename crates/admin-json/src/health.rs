@@ -1,4 +1,4 @@
-//! Findings, and the failures that the cluster survives.
+//! Findings, the failures that the cluster survives, and how much it can still store.
 
 use dfs_proto::v1;
 use dfs_types::Step;
@@ -84,6 +84,28 @@ pub struct FailuresSurvived {
     /// Null if no chunk server has a zone.
     pub zones: Option<u32>,
     pub metadata_servers: u32,
+}
+
+/// How much can still be stored. The estimate errs on the low side.
+#[derive(Serialize, ToSchema)]
+pub struct StorableSpace {
+    /// Of large files, with all their copies or shards.
+    pub bytes: u64,
+    /// Their copies, unless they get an erasure code.
+    pub target: u32,
+    /// Null: they get copies, also if the default is a code that cannot be placed now.
+    pub erasure: Option<String>,
+}
+
+impl From<v1::StorableSpace> for StorableSpace {
+    fn from(space: v1::StorableSpace) -> Self {
+        let policy = space.policy.unwrap_or_default();
+        Self {
+            bytes: space.bytes,
+            target: policy.target,
+            erasure: policy.erasure().map(|code| code.to_string()),
+        }
+    }
 }
 
 impl From<&v1::HealthFinding> for Finding {

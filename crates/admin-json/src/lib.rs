@@ -13,12 +13,12 @@ mod usage;
 
 pub use buckets::{Bucket, Compression, Conversion, Estimate, Policy, Realm, Versioning, lock_rule_text};
 pub use cluster::{
-    ClusterStatus, CodingObstacle, CopiesCount, FaultTolerance, InconsistentRow, OpenRecovery, WorkerPause,
-    free_bytes, reclaimable_bytes,
+    ClusterStatus, CodingObstacle, CopiesCount, DefaultRedundancy, FaultTolerance, InconsistentRow,
+    OpenRecovery, WorkerPause, free_bytes, reclaimable_bytes,
 };
 pub use dialect::Dialect;
 pub use files::{Chunk, ChunkCopies, ChunkLocation, Chunks, File, Lock};
-pub use health::{EndedFinding, FailuresSurvived, Finding, RemedyStep};
+pub use health::{EndedFinding, FailuresSurvived, Finding, RemedyStep, StorableSpace};
 pub use policies::{AccessEntry, AccessReason, IamPolicy};
 pub use servers::{Gateway, Member, Node, member_role, node_state};
 pub use shares::{Access, FolderGrant, Link, LinkPolicy, Permission};

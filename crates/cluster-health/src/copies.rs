@@ -2,7 +2,7 @@
 
 use dfs_proto::v1;
 
-use crate::{Finding, Remedy, Step, text};
+use crate::{Finding, Remedy, Step, more_space, text};
 
 /// How many nodes can take a new chunk. A suspect one counts, because a put waits for it.
 pub fn writable_nodes(status: &v1::ClusterStatusResponse) -> usize {
@@ -23,7 +23,9 @@ pub(crate) fn unwritable(status: &v1::ClusterStatusResponse, buckets: &[(String,
          least {needed}",
         text::names(&names)
     );
+    let full = more_space::full_nodes(status).count();
     let remedy = match nodes {
+        _ if full > 0 && nodes + full == all => more_space::steps(status),
         0 => vec![Step::manual("mend or add a disk: `dfsctl node ls`")],
         _ if nodes == all => {
             vec![Remedy::AddDisk.step(), Remedy::LowerCopies.on(nodes.to_string())]
@@ -43,6 +45,10 @@ pub(crate) fn rising(status: &v1::ClusterStatusResponse) -> Option<Finding> {
     (status.copies_rising_to > 0).then(|| {
         let message = format!("disks have joined, and not all stored files have {} copies yet", status.copies_rising_to);
         let remedy = "keep all disks running until this ends; `dfsctl cluster status` shows the chunks that lack copies";
-        Finding::problem("copies_rising", message, [Remedy::Wait.step().worded(remedy)])
+        let mut steps = vec![Remedy::Wait.step().worded(remedy)];
+        if status.copies_rising_to > 1 && more_space::are_all_sound(status) {
+            steps.push(more_space::lower_copies(status.copies_rising_to - 1));
+        }
+        Finding::problem("copies_rising", message, steps)
     })
 }

@@ -5,8 +5,10 @@ pub mod backups;
 pub mod machines;
 pub mod maintenance;
 mod member_progress;
+pub mod more_space;
 pub mod ok_to_stop;
 pub mod rollback;
+pub mod storable;
 pub mod text;
 
 mod certificates;

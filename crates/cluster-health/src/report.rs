@@ -6,7 +6,7 @@ use dfs_proto::v1;
 
 use crate::{
     Finding, HostNames, RepairActivity, Setup, backups, certificates, cluster, copies, lost_chunks,
-    maintenance, metadata_spreading, repair, servers, single_failures, survival, versions,
+    maintenance, metadata_spreading, repair, servers, single_failures, storable, survival, versions,
 };
 
 /// What findings need beside the status. Only administrators may see the last five.
@@ -99,7 +99,10 @@ pub(crate) fn report(
     };
     let setup = Setup::of(status);
     let worded = |finding: Finding| finding.worded_for(&setup);
+    let storable = storable::by_default(status);
     v1::HealthReport {
+        storable,
+        storable_with_code: storable.and_then(|by_default| storable::with_code(status, &by_default)),
         findings: found.into_iter().map(shown).map(worded).collect(),
         repair: repair::reasons(status, facts.repair).into_iter().map(worded).collect(),
         failures_survived: survival::failures_survived(status, facts),

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 
 use crate::machines::machine_of;
-use crate::{Condition, Finding, Remedy, Severity, Step, text};
+use crate::{Condition, Finding, Remedy, Severity, Step, more_space, text};
 
 /// A shorter stall is a warning, because an overloaded disk has them too.
 const HUNG_AFTER_MS: u64 = 10_000;
@@ -13,7 +13,7 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     let nodes = status.nodes.iter().flat_map(|node| of_node(node, status.recovery.is_some()));
     let gateways =
         status.gateways.iter().filter_map(|gateway| Some(of_gateway(gateway)?.about(&gateway.name)));
-    members.chain(nodes).chain(gateways).collect()
+    members.chain(nodes).chain(of_full_nodes(status)).chain(gateways).collect()
 }
 
 pub fn distrust_remedy(name: &str) -> String {
@@ -100,22 +100,23 @@ fn of_node(node: &v1::NodeInfo, in_recovery: bool) -> Vec<Finding> {
         let remedy = [Remedy::MountDisk.on(name), Remedy::ConfirmLoss.on(name)];
         found.push(Finding::problem("loss_unconfirmed", message, remedy));
     }
-    match node.disk_state() {
-        v1::DiskState::ReadOnly => {
-            let remedy = failing_disk(name);
-            found.push(Finding::problem(
-                "disk_read_only",
-                format!("the disk of chunk server {name} takes no writes"),
-                remedy,
-            ));
-        }
-        v1::DiskState::Full if node.state() == v1::NodeState::Up => {
-            let remedy = [Remedy::AddDisk.on(name), Remedy::PurgeTrash.step()];
-            found.push(Finding::problem("node_full", format!("chunk server {name} is full"), remedy));
-        }
-        _ => {}
+    if node.disk_state() == v1::DiskState::ReadOnly {
+        let message = format!("the disk of chunk server {name} takes no writes");
+        found.push(Finding::problem("disk_read_only", message, failing_disk(name)));
     }
     found.into_iter().map(|finding| finding.about(name)).collect()
+}
+
+fn of_full_nodes(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
+    let mut remedy = None;
+    let finding = |name: &str| {
+        let mut steps = remedy.get_or_insert_with(|| more_space::steps(status)).clone();
+        for step in steps.iter_mut().filter(|step| **step == Remedy::AddDisk.step()) {
+            *step = Remedy::AddDisk.on(name);
+        }
+        Finding::problem("node_full", format!("chunk server {name} is full"), steps).about(name)
+    };
+    more_space::full_nodes(status).map(finding).collect()
 }
 
 fn of_node_state(node: &v1::NodeInfo, in_recovery: bool) -> Option<Finding> {

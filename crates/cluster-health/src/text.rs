@@ -1,6 +1,7 @@
 //! Values in messages, written as dfsctl writes them.
 
 use chrono::{DateTime, SecondsFormat, Utc};
+use dfs_proto::v1;
 
 /// A large cluster gets a count instead of the other names.
 const MAX_NAMES: usize = 8;
@@ -21,6 +22,16 @@ pub fn size(bytes: u64) -> String {
         0 => format!("{bytes} B"),
         power => format!("{:.2} {}", bytes as f64 / 1024u64.pow(power) as f64, UNITS[power as usize - 1]),
     }
+}
+
+/// `3 copies`.
+pub fn copies(count: u32) -> String {
+    if count == 1 { "1 copy".to_owned() } else { format!("{count} copies") }
+}
+
+/// `3 copies` or `the erasure code 4+2`.
+pub fn redundancy(policy: &v1::Policy) -> String {
+    policy.erasure().map_or_else(|| copies(policy.target), |code| format!("the erasure code {code}"))
 }
 
 /// `a, b and 12 more`.

@@ -6,6 +6,7 @@ import { meter } from "../ui/widgets.js";
 import { timeLeft } from "./backlog.js";
 import { findingList } from "./findings.js";
 import { age } from "./servers.js";
+import { storableLines } from "./storable.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @typedef {dfs.ClusterStatusResponse} Status */
@@ -30,7 +31,8 @@ function freeBytes(nodes) {
 function capacity(status) {
   const [used, free] = [sum(nodesOf(status), (node) => node.used), freeBytes(status.nodes)];
   const detail = `${bytes(used)} used · ${plural(status.files, "file")}`;
-  return figure(withUnit(bytes(free), "free"), detail, meter("Capacity used", used, used + free));
+  const lines = storableLines(status.health).map((line) => html`<small>${line}</small>`);
+  return figure(withUnit(bytes(free), "free"), detail, html`${lines}${meter("Capacity used", used, used + free)}`);
 }
 
 /** @param {Status} status */

@@ -37,6 +37,13 @@ async fn a_put_into_a_full_cluster_names_the_full_nodes() {
     let refused = refused_put(&server).await;
     assert_eq!(refused.code, ErrorCode::NoSpace, "{refused}");
     assert!(refused.message.contains("(full: n1, n2)"), "{refused}");
+    let steps = refused.advice().steps;
+    assert!(steps.iter().any(|step| step.action == "add_disk"), "{refused}");
+    let fewer = steps.iter().find(|step| step.action == "lower_copies").expect("the other choice");
+    assert_eq!((fewer.targets[0].as_str(), fewer.condition.as_str()), ("2", "fewer_copies_suffice"));
+    let status = server.rest("GET", "/cluster", Some(server.admin_key.as_str()), String::new()).await.json;
+    assert_eq!(status["storable"]["bytes"], 0);
+    assert_eq!(status["default_redundancy"]["target"], 3);
     let listed = server.rest("GET", "/nodes", Some(server.admin_key.as_str()), String::new()).await.json;
     assert_eq!(listed["nodes"][1]["state"], "up");
     assert_eq!(listed["nodes"][1]["disk_state"], "full");

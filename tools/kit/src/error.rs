@@ -153,7 +153,7 @@ fn hint(error: &DfsError) -> Option<String> {
             "`dfsctl rm -r --purge dfs://BUCKET/` deletes all its files for good, also those that were deleted and are kept"
         }
         ErrorCode::NotEnoughNodes => "`dfsctl node ls` shows which chunk servers are up",
-        ErrorCode::NoSpace => "`dfsctl node ls` shows the free space; add a chunk server or delete files",
+        ErrorCode::NoSpace => "`dfsctl cluster check` says which disks are full, and how to get space",
         ErrorCode::Unavailable | ErrorCode::Timeout => {
             "is the cluster up? `dfsctl cluster status`; for a dev cluster: `dfsctl dev status`, `dfsctl dev up`. \
              If it is only slow, `--timeout 60` waits longer"

@@ -44,10 +44,13 @@ fn or_empty<T: Default>(response: dfs_client::Result<T>, read_error: &mut String
 
 /// The message, the code, the remedy and the time of each finding.
 pub(super) fn text(findings: &[v1::HealthFinding]) -> String {
-    let lines = findings.iter().map(|finding| {
+    let lines = findings.iter().enumerate().map(|(index, finding)| {
+        // Each full disk has the same long remedy.
+        let repeats = findings[..index].last().is_some_and(|last| last.remedy == finding.remedy);
+        let remedy = if repeats { "as above" } else { finding.remedy.as_str() };
         let since =
             if finding.since_unix_ms == 0 { String::new() } else { format!("\n  {}", since(finding)) };
-        format!("{}\n  {}{since}", labelled(finding), format::printable(&finding.remedy))
+        format!("{}\n  {}{since}", labelled(finding), format::printable(remedy))
     });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -2,6 +2,8 @@
 
 use admin_json::{ClusterStatus, Dialect, free_bytes, reclaimable_bytes};
 use cluster_health::machines::distinct_file_systems;
+use cluster_health::more_space::do_copies_rise;
+use cluster_health::text::redundancy;
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use serde_json::json;
 
@@ -40,13 +42,16 @@ fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String
         ("may fail", health::may_fail(status, report)),
         ("space", space(status)),
         ("free", free(status)),
+    ];
+    let rest = [
         ("kept", kept(status)),
         ("trash", trash(status)),
         ("uploads", format!("{} open", status.uploads)),
         ("public", public_access(status.strangers_forbidden).to_owned()),
     ];
     let can_rise = status.feature_level_supported > status.feature_level;
-    let head = head.into_iter().chain(can_rise.then(|| ("level", level(status))));
+    let head = head.into_iter().chain(storable(status, report)).chain(rest);
+    let head = head.chain(can_rise.then(|| ("level", level(status))));
     let recovery = status.recovery.as_ref().map(|open| end_recovery::described(open, status.nodes.len()));
     let head = head.chain(recovery.map(|says| ("recovery", says)));
     let head = head.chain(status.coding_obstacles.iter().map(|one| ("coding waits", obstacle_text(one))));
@@ -143,6 +148,31 @@ fn free(status: &v1::ClusterStatusResponse) -> String {
     parts.join("; ")
 }
 
+/// The lines on the default policy, and on what it lets the disks take. An older leader gives none.
+fn storable(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> Vec<(&'static str, String)> {
+    let default = status.default_redundancy.map(|policy| {
+        let rise = if do_copies_rise(&policy, status.default_redundancy_chosen) {
+            "; the next disk adds a copy and no space (`dfsctl explain no_space` shows the choice)"
+        } else {
+            ""
+        };
+        ("default", format!("{}{rise}", redundancy(&policy)))
+    });
+    let storable = report.storable.map(|space| {
+        let with = redundancy(&space.policy.unwrap_or_default());
+        match space.bytes {
+            0 => ("storable", format!("nothing with {with}")),
+            bytes => ("storable", format!("about {} of files with {with}", format::size(bytes))),
+        }
+    });
+    let coded = report.storable_with_code.and_then(|space| {
+        let (size, code) = (format::size(space.bytes), space.policy?.erasure()?);
+        let command = format!("`dfsctl cluster default-redundancy --erasure {code}`");
+        Some(("with a code", format!("about {size}: {command} gives it to new buckets")))
+    });
+    [default, storable, coded].into_iter().flatten().collect()
+}
+
 /// What retention keeps.
 fn kept(status: &v1::ClusterStatusResponse) -> String {
     match status.kept_bytes {
@@ -227,6 +257,20 @@ mod tests {
         let status =
             v1::ClusterStatusResponse { nodes: vec![node("a"), node("a"), node("b")], ..Default::default() };
         assert_eq!(space(&status), "76% of 200 B is taken, 3 B by chunks; 3 of 3 nodes up");
+    }
+
+    #[test]
+    fn what_can_be_stored_is_said_only_if_the_leader_says_it() {
+        let (mut status, mut report) = (v1::ClusterStatusResponse::default(), v1::HealthReport::default());
+        assert!(storable(&status, &report).is_empty());
+        let copies = Some(v1::Policy { target: 3, ..Default::default() });
+        let code = Some(v1::Policy::coded("4+2".parse().unwrap()));
+        status.default_redundancy = copies;
+        report.storable = Some(v1::StorableSpace { bytes: 1 << 30, policy: copies });
+        report.storable_with_code = Some(v1::StorableSpace { bytes: 2 << 30, policy: code });
+        let lines: Vec<_> = storable(&status, &report).into_iter().map(|(_, says)| says).collect();
+        assert_eq!(lines[..2], ["3 copies", "about 1.00 GiB of files with 3 copies"]);
+        assert!(lines[2].starts_with("about 2.00 GiB: `dfsctl cluster default-redundancy --erasure 4+2`"));
     }
 
     #[test]

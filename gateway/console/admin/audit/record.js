@@ -68,6 +68,7 @@ const OPERATIONS = new Map(
     SetBucket: "Change a bucket's settings",
     SetBucketAccess: "Change a bucket's policy or public access",
     SetBucketTags: "Change a bucket's tags",
+    SetDefaultRedundancy: "Change the default redundancy",
     SetCors: "Change CORS rules",
     SetWebsite: "Change a website",
     SetFileAccess: "Change a file's ACL",

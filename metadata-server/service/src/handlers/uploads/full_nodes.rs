@@ -3,8 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use dfs_types::{DfsError, ErrorCode, NodeId};
+use cluster_health::more_space::SpaceOptions;
+use cluster_health::{Remedy, Setup};
+use dfs_proto::v1;
+use dfs_types::{DfsError, ErrorCode, NodeId, Step};
 use metadata_core::placement::{Candidate, place};
+use metadata_core::query;
 use replica_manager::{NodeAt, NodeTable};
 
 use crate::pipeline::session::Session;
@@ -47,13 +51,39 @@ impl Session {
         if full.len() > MAX_NAMED {
             names += &format!(" and {} more", full.len() - MAX_NAMED);
         }
-        Err(DfsError::new(
-            ErrorCode::NoSpace,
-            format!(
-                "a chunk of {sealed_length} bytes needs space {lack} (full: {names}): delete files or add chunk servers. \
-                 Deleted files keep their space until the trash is purged"
-            ),
-        ))
+        let message = format!("a chunk of {sealed_length} bytes needs space {lack} (full: {names})");
+        let steps = self.ways_to_space(table, needed, domains(&all))?;
+        let wording = format!(
+            ": {}. Deleted files keep their space until the trash is purged",
+            Setup::default().word(&steps)
+        );
+        Err(DfsError::new(ErrorCode::NoSpace, message).with_remedy(wording, steps))
+    }
+
+    fn ways_to_space(
+        &self,
+        table: &NodeTable,
+        min_ack: usize,
+        domains: usize,
+    ) -> Result<Vec<Step>, DfsError> {
+        let default = query::default_redundancy(&query::cluster(&self.local()?)?.unwrap_or_default());
+        let nodes = || table.iter().filter(|at| at.row.state() != v1::NodeState::Removed);
+        let takes_writes = |at: &NodeAt| {
+            self.parts()
+                .registry
+                .life(&at.node)
+                .is_some_and(|life| life.disk_state != v1::DiskState::ReadOnly)
+        };
+        let options = SpaceOptions {
+            default_policy: default.policy,
+            is_default_chosen: default.is_chosen,
+            highest_min_ack: min_ack as u32,
+            nodes: nodes().count(),
+            domains,
+            are_all_sound: nodes().all(|at| at.takes_chunks() && takes_writes(at)),
+        };
+        // How a disk is added depends on the set-up, which only the status knows.
+        Ok(options.steps(Remedy::AddDisk.step().worded("add a disk (`dfsctl cluster check` says how)")))
     }
 }
 
@@ -81,6 +111,9 @@ pub(super) fn spread_over_domains(
         nodes[shared] = other;
     }
 }
+
+#[cfg(test)]
+mod storable_tests;
 
 #[cfg(test)]
 mod tests {
