@@ -133,9 +133,14 @@ pub(super) async fn watch_consensus(
     health: Health,
     shutdown: Shutdown,
 ) -> Result<(), DfsError> {
+    let ended = async {
+        let reason = consensus.stopped().await;
+        consensus.serve_reads_while_read_only().await;
+        reason
+    };
     tokio::select! {
         () = shutdown.wait() => Ok(()),
-        reason = consensus.stopped() => {
+        reason = ended => {
             health.failed("consensus stopped");
             Err(DfsError::new(ErrorCode::Io, format!("consensus stopped: {reason}")))
         }
