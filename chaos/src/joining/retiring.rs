@@ -149,6 +149,8 @@ fn the_quorum_is_lost(site: &Site, a: &Machine, lost: [Machine; 2]) -> Result<()
     };
     let e = replace("b", "e")?;
     await_state(a, "c-disk1", "down")?;
+    // It waits 3 s at each lost member. Here a node is down sooner than it has tried them all.
+    await_state(a, "a-disk1", "up")?;
     a.run("dfsctl cluster end-recovery; dfsctl bucket set photos --copies 2")?;
     let removed = a.run("dfsctl machine remove --absent")?;
     ensure!(removed.contains("b-disk1, c-disk1"), "{removed}");

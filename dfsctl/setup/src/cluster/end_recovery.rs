@@ -97,7 +97,13 @@ pub async fn run(args: EndRecoveryArgs, context: &Context) -> Result<(), CliErro
     if unreadable == 0 {
         return Ok(());
     }
-    Err(CliError::failed(format!("the recovery is over, but {unreadable} chunks cannot be read")).with_hint(
+    let mut message = format!("the recovery is over, but {unreadable} chunks cannot be read");
+    let silent: Vec<_> =
+        status.nodes.iter().filter(|node| !node.is_alive).map(|node| &*node.node_id).collect();
+    if !silent.is_empty() {
+        message += &format!(" while these chunk servers are down: {}", silent.join(", "));
+    }
+    Err(CliError::failed(message).with_hint(
         "keep every disk, and start all chunk servers, also those that were drained or added after the older state. \
          `dfsctl cluster check` says what else may bring the chunks back, and `dfsctl cluster fsck` names the files",
     ))
