@@ -81,6 +81,13 @@ impl Following {
         lost.iter().any(|mark| self.histories.all().iter().all(|history| history.mark != Some(*mark)))
     }
 
+    /// Takes the time of every response to a heartbeat, also of one that asks for a registration.
+    pub fn hear_time(&mut self, leader: Option<&FollowedHistory>, cluster_ms: u64) {
+        if let Some(mark) = leader.and_then(|leader| leader.mark) {
+            self.histories.hear_time(mark, cluster_ms);
+        }
+    }
+
     /// Takes the response to a heartbeat. False if the node must register first.
     pub fn heard(&mut self, leader: Option<FollowedHistory>, position: Position) -> bool {
         self.look_for_receipts();

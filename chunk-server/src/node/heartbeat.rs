@@ -351,6 +351,7 @@ impl Heartbeats {
         let asked_at = node.asking();
         let answer = peers.answer(address, client.heartbeat(request));
         let answer = within(deadline(), "the heartbeat", answer).await?;
+        self.following.hear_time(answer.history.as_ref(), answer.cluster_time_ms);
         if answer.register_again || !self.following.heard(answer.history, Position(answer.position)) {
             tracing::info!(address, "the leader asks for a new registration");
             self.registered = None;

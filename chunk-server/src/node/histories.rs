@@ -8,6 +8,10 @@
 
 use dfs_proto::history::MAX_FOLLOWED_HISTORIES;
 use dfs_proto::v1::{FollowedHistory, HistoryMark};
+use dfs_types::limits::{MAX_TICK_MS, TICK_MS};
+
+/// The time that one leader says can fall by a tick and a half, when a tick arrives that was overdue.
+const TIME_SLACK_MS: u64 = 2 * MAX_TICK_MS;
 
 #[derive(Clone, PartialEq, Debug, Default)]
 pub struct Histories {
@@ -15,11 +19,13 @@ pub struct Histories {
     all: Vec<FollowedHistory>,
     /// The node keeps lost marks, and has stored nothing for the last history yet. So it can leave that one without a trace.
     is_last_tentative: bool,
+    /// The cluster time that the present leader has said last.
+    heard_ms: u64,
 }
 
 impl Histories {
     pub fn new(all: Vec<FollowedHistory>) -> Self {
-        Self { all, is_last_tentative: false }
+        Self { all, ..Self::default() }
     }
 
     /// For a registration.
@@ -56,6 +62,7 @@ impl Histories {
     pub fn registered(&mut self, leader: FollowedHistory, lost: &[HistoryMark]) -> bool {
         let is_lost = |history: &FollowedHistory| history.mark.is_some_and(|mark| lost.contains(&mark));
         let has_left = self.all.iter().any(|history| !history.is_lost && is_lost(history));
+        self.heard_ms = 0;
         self.all.truncate(self.lasting().len());
         let place = self.all.iter().position(|history| !is_lost(history));
         self.all.retain(is_lost);
@@ -68,6 +75,18 @@ impl Histories {
             self.all.remove(spare + 1);
         }
         has_left
+    }
+
+    /// Takes the time in the response to a heartbeat, before anything else of it. An idle leader leaves ticks out. So one that was resumed
+    /// from a snapshot of its memory soon passes the mark's index, but its time stays behind. The mark then gets those ticks added.
+    pub fn hear_time(&mut self, leader: HistoryMark, cluster_ms: u64) {
+        let current = self.all.iter_mut().rfind(|history| !history.is_lost);
+        let own = current.and_then(|history| history.mark.as_mut());
+        let Some(own) = own.filter(|own| own.has_author_of(&leader)) else { return };
+        let fallen_ms = std::mem::replace(&mut self.heard_ms, cluster_ms).saturating_sub(cluster_ms);
+        if fallen_ms > TIME_SLACK_MS {
+            own.index = own.index.max(leader.index).saturating_add(fallen_ms / TICK_MS);
+        }
     }
 
     /// Takes the response to a heartbeat. False if it is of another leader, which has not compared the marks.
@@ -134,6 +153,21 @@ mod tests {
         assert_eq!((terms(&histories), histories.current()), (vec![(1, true)], Some(mark(901, 951))));
         histories.registered(history(901, 960), &[]);
         assert_eq!(terms(&histories), [(901, false)]);
+    }
+
+    #[test]
+    fn a_resumed_leader_is_found_by_its_time_after_it_has_passed_the_index() {
+        let after_an_idle_hour = |leader: HistoryMark, cluster_ms| {
+            let mut histories = Histories::default();
+            histories.registered(history(1, 140), &[]);
+            histories.hear_time(mark(1, 140), 3_700_000);
+            histories.hear_time(leader, cluster_ms);
+            let is_followed = histories.advance(history(leader.term, leader.index));
+            (is_followed, histories.current().unwrap().index)
+        };
+        assert_eq!(after_an_idle_hour(mark(1, 150), 100_000), (false, 3_750));
+        assert_eq!(after_an_idle_hour(mark(1, 141), 3_700_000 - MAX_TICK_MS * 3 / 2), (true, 141));
+        assert_eq!(after_an_idle_hour(mark(2, 141), 3_580_000), (false, 140), "a crash loses time");
     }
 
     #[test]

@@ -29,7 +29,7 @@ const FILE: &str = "HISTORY";
 const FORMER_FILE: &str = "POSITION";
 /// The next heartbeat does not wait longer for a busy disk.
 const WRITE_DEADLINE: Duration = Duration::from_millis(100);
-/// In log entries, of which an idle cluster makes one a second.
+/// In log entries. A leader ticks more often than [`FIRST_MARGIN`] before it rests.
 const FIRST_MARGIN: u64 = 4;
 const MARGIN_GROWTH: u64 = 16;
 const MAX_LAG: u64 = 3_600;
@@ -76,7 +76,9 @@ impl HistoryFile {
     /// `idle_since` is from the response to a heartbeat.
     pub async fn note(&self, histories: &[FollowedHistory], idle_since: Position) {
         *self.latest.lock().expect("no panic while the marks are held") = Content::of(histories);
-        self.write_if(|noted, now| is_due(noted, now, idle_since.log_index())).await;
+        let current = histories.iter().rfind(|history| !history.is_lost).and_then(|history| history.mark);
+        let has_author = current.is_some_and(|mark| mark.has_author());
+        self.write_if(|noted, now| is_due(noted, now, idle_since.log_index(), has_author)).await;
     }
 
     /// For a node that stops.
@@ -157,13 +159,15 @@ impl From<StoredHistory> for FollowedHistory {
 }
 
 /// Every change is noted at once. But a log that was put back to just before it grows again, and could pass the note before this node
-/// registers. So a few more writes put a growing margin behind the change. All three are log indexes.
-fn is_due(noted: u64, now: u64, idle_since: u64) -> bool {
+/// registers. So further writes put a margin behind the change. It grows only for a mark without an author: the entries after a restart
+/// have another author, however many they are. The numbers are log indexes.
+fn is_due(noted: u64, now: u64, idle_since: u64, has_author: bool) -> bool {
     if idle_since == 0 || noted < idle_since {
         return true;
     }
     let margin = match noted - idle_since {
         ..FIRST_MARGIN => FIRST_MARGIN,
+        _ if has_author => return now >= noted + MAX_LAG,
         margin => margin * MARGIN_GROWTH,
     };
     now >= (idle_since + margin).min(noted + MAX_LAG)
@@ -239,10 +243,10 @@ mod tests {
     }
 
     /// The indexes up to `last` at which the file is written.
-    fn writes(last: u64, idle_since: impl Fn(u64) -> u64) -> Vec<u64> {
+    fn writes(last: u64, has_author: bool, idle_since: impl Fn(u64) -> u64) -> Vec<u64> {
         let mut written = vec![];
         for now in 1..=last {
-            if is_due(written.last().copied().unwrap_or(0), now, idle_since(now)) {
+            if is_due(written.last().copied().unwrap_or(0), now, idle_since(now), has_author) {
                 written.push(now);
             }
         }
@@ -251,9 +255,15 @@ mod tests {
 
     #[test]
     fn every_change_is_noted_and_ticks_hardly_ever() {
-        assert_eq!(writes(9_000, |_| 1), [1, 5, 65, 1_025, 4_625, 8_225]);
-        assert_eq!(writes(110, |now| if now < 100 { 1 } else { 100 }), [1, 5, 65, 100, 104]);
-        assert_eq!(writes(3, |now| now), [1, 2, 3]);
-        assert_eq!(writes(3, |_| 0), [1, 2, 3], "an older leader does not say what has changed");
+        let changes_at_100 = |now| if now < 100 { 1 } else { 100 };
+        assert_eq!(writes(9_000, true, |_| 1), [1, 5, 3_605, 7_205]);
+        assert_eq!(writes(110, true, changes_at_100), [1, 5, 100, 104]);
+        assert_eq!(writes(3, true, |now| now), [1, 2, 3]);
+    }
+
+    #[test]
+    fn under_an_older_leader_the_margin_grows() {
+        assert_eq!(writes(9_000, false, |_| 1), [1, 5, 65, 1_025, 4_625, 8_225]);
+        assert_eq!(writes(3, false, |_| 0), [1, 2, 3], "it does not say what has changed");
     }
 }

@@ -320,6 +320,8 @@ pub const REPAIR_BYTES_PER_SECOND: u64 = 64 * MIB;
 pub const TICK_MS: u64 = 1_000;
 /// One tick never advances cluster time by more than this.
 pub const MAX_TICK_MS: u64 = 5_000;
+/// The same from feature level 12 on, where an idle cluster ticks rarely.
+pub const MAX_IDLE_TICK_MS: u64 = 180_000;
 pub const GRANT_LIFETIME_MS: u64 = 60_000;
 /// Chunks that are planned but not stored yet. The leader reserves space on nodes for them.
 pub const MAX_RESERVATIONS: usize = 65_536;

@@ -116,6 +116,8 @@ pub struct RaftSettings {
     pub election_max: Duration,
     /// While this member leads, reads rely on a leader lease instead of a round with a quorum.
     pub read_lease: bool,
+    /// This member hands the lead over whenever the others can commit without it.
+    pub avoid_leading: bool,
     pub compression: Compression,
     /// Bytes of block cache, shared by both databases.
     pub block_cache_bytes: usize,
@@ -150,6 +152,7 @@ impl RaftSettings {
             election_min: Duration::from_millis(limits::ELECTION_MIN_MS),
             election_max: Duration::from_millis(limits::ELECTION_MAX_MS),
             read_lease: false,
+            avoid_leading: false,
             compression: Compression::default(),
             block_cache_bytes: limits::BLOCK_CACHE_BYTES as usize,
             snapshot_entries: 8192,

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId, Position};
@@ -14,6 +15,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::api::{ForwardHandler, Leadership, Member, RaftMetricsSnapshot};
+use super::cluster_time::Timekeeper;
 use super::handle::millis_since_quorum;
 use super::members::agreement;
 use super::members::disk_rooms::DiskRooms;
@@ -47,6 +49,8 @@ pub(super) struct Inner {
     pub(super) leadership: watch::Receiver<Leadership>,
     pub(super) rooms: DiskRooms,
     pub(super) irreplaceable: Irreplaceable,
+    pub(super) is_read_only: AtomicBool,
+    pub(super) timekeeper: Arc<Timekeeper>,
     pub(super) tasks: Vec<AbortHandle>,
     pub(super) closed: tokio::sync::Mutex<mpsc::Receiver<()>>,
 }
@@ -106,20 +110,29 @@ impl Consensus {
         command: v1::Command,
         deadline: Instant,
     ) -> Result<v1::CommandResult, DfsError> {
-        self.inner.local.state.machine().validate(&command)?;
+        self.admit(&command)?;
+        self.tick_before(&command)?;
+        let answer = self.inner.proposer.propose(command, deadline).await;
+        self.confirm(answer, deadline).await
+    }
+
+    /// Refuses a command that this member cannot propose now.
+    pub(super) fn admit(&self, command: &v1::Command) -> Result<(), DfsError> {
+        self.inner.local.state.machine().validate(command)?;
+        self.ensure_not_read_only()?;
         if self.inner.local.raft.metrics().borrow().state != ServerState::Leader {
             return Err(not_leader());
         }
         if !self.inner.local.greeter.rollback_guard.is_clear() {
             return Err(not_leader());
         }
-        if is_write(&command) {
+        if is_write(command) {
             self.ensure_no_rollback()?;
         }
-        self.inner.local.state.permit(&command)?;
+        self.inner.local.state.permit(command)?;
         if self.is_damaged() {
             // If the command needs what cannot be read, the state of this member would stand still there.
-            self.inner.local.state.try_out(&command)?;
+            self.inner.local.state.try_out(command)?;
         }
         if self.inner.local.space.is_full() {
             return Err(match self.inner.irreplaceable.is_set() {
@@ -133,7 +146,15 @@ impl Consensus {
                 ),
             });
         }
-        let answer = self.inner.proposer.propose(command, deadline).await;
+        Ok(())
+    }
+
+    /// What the caller may be told of a command's result.
+    pub(super) async fn confirm(
+        &self,
+        answer: Result<v1::CommandResult, DfsError>,
+        deadline: Instant,
+    ) -> Result<v1::CommandResult, DfsError> {
         if answer.is_ok() && self.inner.local.log_is_copied.load(std::sync::atomic::Ordering::SeqCst) {
             // The new group may have read the log before this command got into it.
             let why = "a recovery began while the write was under way: check whether it took effect";
@@ -156,10 +177,13 @@ impl Consensus {
     /// # Errors
     /// `unavailable` when this server does not lead or no majority answers by `deadline`.
     pub async fn read(&self, deadline: Instant) -> Result<StateView, DfsError> {
+        if self.is_read_only() {
+            return self.local_view();
+        }
         if self.inner.local.leaving.is_silent() {
             return Err(not_leader());
         }
-        self.inner.reader.read(deadline).await
+        self.inner.reader.read(deadline).await.map(|view| self.at_present(view))
     }
 
     /// What this server has applied. It may be older than what the others have.
@@ -173,7 +197,8 @@ impl Consensus {
             let why = "the database of this server is damaged and lacks the last changes: ask another server";
             return Err(DfsError::new(ErrorCode::Unavailable, why));
         }
-        state.view().map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))
+        let view = state.view().map_err(|error| DfsError::new(ErrorCode::Io, error.to_string()))?;
+        Ok(self.at_present(view))
     }
 
     /// The state of this server, as soon as it has applied what stands at this position.
@@ -224,7 +249,8 @@ impl Consensus {
     /// it a short time ago.
     pub fn leader_is_well(&self) -> bool {
         let local = &self.inner.local;
-        elections::leader_is_well(&local.raft.metrics().borrow(), &local.heard, local.election_min)
+        self.is_read_only()
+            || elections::leader_is_well(&local.raft.metrics().borrow(), &local.heard, local.election_min)
     }
 
     /// Whether a write of this member has waited for its disk for seconds.
@@ -247,7 +273,7 @@ impl Consensus {
     /// polled.
     pub fn is_caught_up(&self) -> bool {
         let (local, now) = (&self.inner.local, Instant::now());
-        if self.inner.leadership.borrow().leading && self.leader_is_well() {
+        if self.is_read_only() || (self.inner.leadership.borrow().leading && self.leader_is_well()) {
             local.catch_up.leads(now);
         }
         let applied = local.state.progress().borrow().applied;

@@ -53,6 +53,7 @@ impl Consensus {
     /// leads, hands the lead to a voter that has everything. Takes at most
     /// [`HAND_OFF_MS`](dfs_types::limits::HAND_OFF_MS). False: the others will have to elect.
     pub async fn hand_off(&self) -> bool {
+        self.tick_if_overdue().await;
         let local = &self.inner.local;
         hand_off::give(&local.raft, &self.inner.peers, &local.leaving).await
     }

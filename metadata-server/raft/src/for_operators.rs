@@ -40,6 +40,7 @@ impl Consensus {
         if self.ensure_no_rollback().is_err() && self.members().await.iter().any(is_blank) {
             self.ensure_nothing_newer(name).await?;
         }
+        self.tick_if_overdue().await;
         self.inner.membership.add(name, address, feature_level, deadline).await
     }
 
@@ -47,6 +48,7 @@ impl Consensus {
     /// rollback took from the others.
     pub async fn remove_member(&self, name: &str, deadline: Instant) -> Result<(), DfsError> {
         self.ensure_nothing_newer(name).await?;
+        self.tick_if_overdue().await;
         self.inner.membership.remove(name, deadline).await
     }
 

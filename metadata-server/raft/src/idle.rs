@@ -1,4 +1,4 @@
-//! Tells an idle cluster from a busy one. The log grows in both, because cluster time is in it.
+//! Tells an idle cluster from a busy one. The log grows in both, because cluster time is in it (`cluster_time.rs`).
 //!
 //! What a member knows of this is in its memory only. A start, an election and a snapshot count as changes.
 
@@ -12,24 +12,44 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::consensus::Consensus;
 use crate::storage::state_store::Progress;
+use crate::types::LogId;
 
 /// A busy cluster wakes a [`ChangeWatch`] no more often than this.
 const LEAST_PAUSE: Duration = Duration::from_millis(100);
 
-/// Whether the entry has only commands that a leader proposes because time passes.
-pub(crate) fn only_passes_time(entry: &v1::Entry) -> bool {
-    entry.commands.iter().all(|command| match &command.kind {
-        Some(Kind::Tick(tick)) => tick.link_uses.is_empty(),
-        Some(Kind::RaiseEpochFloor(_) | Kind::ScrubState(_) | Kind::ForgetResults(_)) => true,
-        _ => false,
-    })
+/// What an entry does to the state, the least first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Effect {
+    /// A leader proposes it because time passes.
+    PassesTime,
+    /// A change that needs no further backup.
+    RecordsBackup,
+    Edits,
+}
+
+pub(crate) fn effect(entry: &v1::Entry) -> Effect {
+    let effects = entry.commands.iter().map(|command| match &command.kind {
+        Some(Kind::Tick(tick)) if tick.link_uses.is_empty() => Effect::PassesTime,
+        Some(Kind::RaiseEpochFloor(_) | Kind::ScrubState(_) | Kind::ForgetResults(_)) => Effect::PassesTime,
+        Some(Kind::SetBackupLease(_) | Kind::RecordBackup(_)) => Effect::RecordsBackup,
+        _ => Effect::Edits,
+    });
+    effects.max().unwrap_or(Effect::PassesTime)
+}
+
+fn end_of(entry: Option<LogId>) -> Position {
+    entry.map_or(Position::ZERO, |id| Position::new(id.index, u16::MAX))
 }
 
 impl Consensus {
     /// After this position, only time has passed in what this member has applied.
     pub fn idle_since(&self) -> Position {
-        let changed = self.inner.local.state.progress().borrow().changed;
-        changed.map_or(Position::ZERO, |id| Position::new(id.index, u16::MAX))
+        end_of(self.inner.local.state.progress().borrow().changed)
+    }
+
+    /// A backup from this position on lacks no change.
+    pub fn last_edit(&self) -> Position {
+        end_of(self.inner.local.state.progress().borrow().edited)
     }
 
     pub fn watch_changes(&self) -> ChangeWatch {

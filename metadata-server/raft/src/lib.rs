@@ -16,13 +16,15 @@
 //! - [`reclaim`]: frees the space of what was deleted
 //! - [`members`]: who the members are, who may lead, and who has lost something
 //! - [`recovery`]: a new group out of an old state, and backups
-//! - [`idle`]: since when only time has passed
+//! - [`idle`]: since when only time has passed; [`cluster_time`]: the time between two ticks
+//! - [`read_only`]: reads from a member that is alone and whose disk takes no writes
 //! - [`lone_state`]: a state alone, for measurements
 //!
 //! `OVERVIEW.md` tells how they work together.
 
 mod api;
 mod background;
+mod cluster_time;
 mod consensus;
 mod ending;
 mod for_operators;
@@ -38,6 +40,7 @@ mod network;
 mod own_state;
 mod proposer;
 mod read_index;
+mod read_only;
 mod reader;
 mod reclaim;
 mod recovery;

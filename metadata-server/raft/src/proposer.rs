@@ -110,7 +110,13 @@ impl Proposer {
         self.waiting.bytes.load(Ordering::Relaxed)
     }
 
-    pub async fn propose(&self, command: v1::Command, deadline: Instant) -> Answer {
+    /// Commands reach the log in the order of these calls. Nobody can take this one back.
+    pub fn submit(&self, command: v1::Command) -> Result<impl Future<Output = Answer> + use<>, DfsError> {
+        let (_, answered) = self.enqueue(command)?;
+        Ok(async { answered.await.unwrap_or_else(|_| Err(unknown())) })
+    }
+
+    fn enqueue(&self, command: v1::Command) -> Result<(Arc<AtomicU8>, oneshot::Receiver<Answer>), DfsError> {
         let bytes = command.encoded_len();
         if bytes > MAX_COMMAND_BYTES {
             return Err(DfsError::new(
@@ -135,6 +141,11 @@ impl Proposer {
                 mpsc::error::TrySendError::Closed(_) => not_leader(),
             });
         }
+        Ok((stage, answered))
+    }
+
+    pub async fn propose(&self, command: v1::Command, deadline: Instant) -> Answer {
+        let (stage, answered) = self.enqueue(command)?;
         // This also works when the future is dropped: a command that nobody waits for is not proposed.
         let give_up = GiveUp(Arc::clone(&stage));
         match timeout_at(deadline, answered).await {

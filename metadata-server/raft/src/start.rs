@@ -15,6 +15,7 @@ use super::consensus::{Consensus, Inner};
 use super::ending::CLOSE_LIMIT;
 use super::lead::LeadCache;
 use super::lease::{LeaderLease, LeasePromises};
+use super::members::avoid_lead;
 use super::members::catch_up::CatchUp;
 use super::members::check_quorum;
 use super::members::damage;
@@ -219,7 +220,10 @@ impl Consensus {
         let membership = Arc::new(Membership::new(raft.clone(), greeter.clone(), settings.advertise.clone()));
         let (leads, leadership) = watch::channel(Leadership::default());
         let (rooms, irreplaceable) = (DiskRooms::default(), Irreplaceable::default());
-        let tasks = vec![
+        let avoiding = settings
+            .avoid_leading
+            .then(|| begin(avoid_lead::watch(raft.clone(), greeter.clone(), peers.clone(), leaving.clone())));
+        let mut tasks = vec![
             begin(writing),
             begin(reading),
             begin(rounds::ask(
@@ -281,6 +285,7 @@ impl Consensus {
                 lost.clone(),
             )),
         ];
+        tasks.extend(avoiding);
         let local = Arc::new(Local {
             name: settings.name,
             cluster: settings.cluster,
@@ -319,6 +324,8 @@ impl Consensus {
             leadership,
             rooms,
             irreplaceable,
+            is_read_only: AtomicBool::new(false),
+            timekeeper: Arc::default(),
             tasks,
             closed,
         };

@@ -129,7 +129,7 @@ fn nobody_unknown_does_anything_and_only_the_cluster_does_background_work() {
     world.fails(admin, Kind::Tick(v1::Tick { millis: 1, ..Default::default() }), ErrorCode::PermissionDenied);
     world.fails(
         CLUSTER,
-        Kind::Tick(v1::Tick { millis: 5001, ..Default::default() }),
+        Kind::Tick(v1::Tick { millis: 180_001, ..Default::default() }),
         ErrorCode::InvalidArgument,
     );
 }

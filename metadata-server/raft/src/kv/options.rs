@@ -177,6 +177,8 @@ fn database(options: &StoreOptions, sizing: Sizing, create: bool) -> Options {
     db.set_max_subcompactions(sizing.subcompactions);
     db.set_keep_log_file_num(2);
     db.set_max_log_file_size(MIB);
+    // By default RocksDB writes statistics into its LOG every ten minutes, also on an idle disk.
+    db.set_stats_dump_period_sec(0);
     db.set_max_manifest_file_size(sizing.fit(4 * MIB));
     db.set_manifest_preallocation_size(sizing.fit(4 * MIB));
     db.set_paranoid_checks(true);

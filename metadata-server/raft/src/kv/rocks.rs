@@ -8,14 +8,17 @@ use std::collections::BTreeSet;
 use std::ffi::CStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{Bytes, BytesMut};
+use dfs_proto::v1::ClockRow;
 use dfs_types::Position;
 use metadata_core::chunk_journal::ChunkJournal;
 use metadata_core::kv::{KvError, KvPair, KvRead, Overlay, Space, WriteSet};
-use metadata_core::rows::successor;
+use metadata_core::query;
+use metadata_core::rows::meta::{Clock, Field};
+use metadata_core::rows::{self, successor};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     ColumnFamily, DB, DBPinnableSlice, ErrorKind, FlushOptions, ReadOptions, ReadTier, Snapshot, WriteBatch,
@@ -529,6 +532,8 @@ pub struct StateView {
     inner: Arc<Pinned>,
     /// Writes that the view shows although the database lacks them.
     mask: Option<Arc<WriteSet>>,
+    /// Key and value of the clock's row, as look-ups show it. Scans show the stored one.
+    shown_clock: Option<Arc<(Vec<u8>, Bytes)>>,
 }
 
 struct Pinned {
@@ -542,6 +547,7 @@ struct Pinned {
     node_generation: Option<u64>,
     range_reader: RangeReader,
     position: Position,
+    clock: OnceLock<Option<ClockRow>>,
 }
 
 impl StateView {
@@ -561,9 +567,24 @@ impl StateView {
         let range_reader = range_reader.pinned();
         let node_generation = nodes_before.filter(|_| db.node_writes.generation() == nodes_before);
         let position = position(&|key| snapshot.get(key).map_err(|error| db.failed(error)))?;
+        let clock = OnceLock::new();
         let inner =
-            Arc::new(Pinned { snapshot, db, moment, generation, node_generation, range_reader, position });
-        Ok(Self { inner, mask: None })
+            Pinned { snapshot, db, moment, generation, node_generation, range_reader, position, clock };
+        Ok(Self { inner: Arc::new(inner), mask: None, shown_clock: None })
+    }
+
+    /// The clocks as of the last tick. None if they cannot be read.
+    pub(crate) fn stored_clock(&self) -> Option<ClockRow> {
+        *self.inner.clock.get_or_init(|| query::clock(&self.as_stored()).ok())
+    }
+
+    pub(crate) fn showing(self, clock: &ClockRow) -> Self {
+        let row = (rows::key_bytes::<Clock>(&Field), rows::encode(clock));
+        Self { shown_clock: Some(Arc::new(row)), ..self }
+    }
+
+    fn as_stored(&self) -> Self {
+        Self { inner: Arc::clone(&self.inner), mask: None, shown_clock: None }
     }
 
     /// `writes` must change no row of a node.
@@ -584,6 +605,11 @@ impl StateView {
 
 impl KvRead for StateView {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, KvError> {
+        if let Some((_, row)) =
+            self.shown_clock.as_deref().filter(|(at, _)| space == Space::State && at == key)
+        {
+            return Ok(Some(row.clone()));
+        }
         if let Some(written) = self.mask.as_ref().and_then(|mask| mask.get(space, key)) {
             return Ok(written.cloned());
         }
@@ -599,7 +625,7 @@ impl KvRead for StateView {
             return Ok(Vec::new());
         }
         if let Some(mask) = &self.mask {
-            let unmasked = Self { inner: Arc::clone(&self.inner), mask: None };
+            let unmasked = self.as_stored();
             let mut masked = Overlay::new(&unmasked);
             let writes =
                 mask.range(space, from, to).map(|(key, value)| ((space, key.to_vec()), value.cloned()));

@@ -1,5 +1,5 @@
 //! Handing the lead over: before a leader leaves, so that a restart costs no election timeout, and when it cannot do
-//! its work (`stuck.rs`).
+//! its work (`stuck.rs`) or has the slowest disk (`avoid_lead.rs`).
 //!
 //! Members of release 0.9 do not know openraft's own transfer. So the leader stops proposing, waits until a voter has its whole log, and
 //! asks that voter (`TakeOver`) to stand for election at once.
@@ -116,6 +116,17 @@ pub async fn pass_on(raft: &Raft, peers: &Peers, leaving: &Leaving) -> bool {
     }
     leaving.set(FOR_NOW);
     let passed = hand_over(raft, peers, leaving, Heirs::Any).await || fall_silent(raft, leaving).await;
+    leaving.end(FOR_NOW);
+    passed
+}
+
+/// The same for a leader that can go on: only a voter with the whole log takes over, and no election is forced.
+pub async fn offer(raft: &Raft, peers: &Peers, leaving: &Leaving) -> bool {
+    if leaving.is_set() {
+        return false;
+    }
+    leaving.set(FOR_NOW);
+    let passed = hand_over(raft, peers, leaving, Heirs::Complete).await;
     leaving.end(FOR_NOW);
     passed
 }

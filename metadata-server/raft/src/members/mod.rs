@@ -1,6 +1,7 @@
 //! Who the members are, who of them may lead, and how a member finds out that it has lost something.
 
 pub mod agreement;
+pub mod avoid_lead;
 pub mod catch_up;
 pub mod check_quorum;
 pub mod damage;

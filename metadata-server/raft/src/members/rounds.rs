@@ -8,11 +8,12 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use dfs_proto::v1;
 use dfs_types::limits::DISK_LOOK_MS;
 use openraft::ServerState;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use super::agreement::{Verdict, judge};
 use super::disk_rooms::DiskRooms;
@@ -27,6 +28,11 @@ use crate::types::{Raft, RaftMetrics};
 
 /// Asks the others as long as this member runs.
 pub async fn ask(raft: Raft, greeter: Greeter, rooms: DiskRooms, state: Arc<StateStore>, damage: Damage) {
+    if greeter.rollback_guard.log.bounds().last.is_some() {
+        // Until Raft says who the members are, this member's clock would pass for the median.
+        let has_members = |now: &RaftMetrics| now.membership_config.nodes().next().is_some();
+        drop(timeout(Duration::from_millis(DISK_LOOK_MS), raft.metrics().wait_for(has_members)).await);
+    }
     loop {
         let metrics = raft.metrics().borrow().clone();
         let well = |millis: u64| millis < 2 * DISK_LOOK_MS;

@@ -13,6 +13,7 @@ use super::lineage::{self, Lineage};
 use super::machine::Machine;
 use super::spans;
 use super::state_store::StateError;
+use crate::idle::{self, Effect};
 use crate::kv::StateDb;
 use crate::types::{Entry, Frozen, LogId, Membership, Results, StoredMembership, decode, encode};
 
@@ -91,8 +92,7 @@ pub fn fence(db: &StateDb) -> Result<Fence, KvError> {
 
 pub struct AppliedEntry {
     pub results: Results,
-    /// False if it has only let time pass.
-    pub is_change: bool,
+    pub effect: Effect,
 }
 
 /// Applies one entry as one atomic batch. `lineage` is that of `db`, before and after.
@@ -102,7 +102,7 @@ pub fn apply_entry(
     lineage: &mut Lineage,
     entry: &Entry,
 ) -> Result<AppliedEntry, StateError> {
-    let mut is_change = true;
+    let mut effect = Effect::Edits;
     let mut rows = vec![(APPLIED, encode(&entry.log_id))];
     let mut spans = Vec::new();
     let (writes, results) = match &entry.payload {
@@ -118,7 +118,7 @@ pub fn apply_entry(
             let decoded = v1::Entry::decode(data.bytes.clone())
                 .map_err(|error| StateError::Apply(format!("entry {index}: {error}")))?;
             spans = spans::of_entry(index, &decoded);
-            is_change = !crate::idle::only_passes_time(&decoded);
+            effect = idle::effect(&decoded);
             let kv: &dyn KvRead = db;
             let applied = machine.apply(kv, index, &decoded).map_err(StateError::Apply)?;
             for what in &applied.inconsistent {
@@ -138,5 +138,5 @@ pub fn apply_entry(
         None => lineage.extend_to(entry.log_id.index),
     }
     drop(spans);
-    Ok(AppliedEntry { results: Results(results), is_change })
+    Ok(AppliedEntry { results: Results(results), effect })
 }

@@ -40,6 +40,7 @@ use super::staging::{self, Staging};
 use super::state_rows::{
     APPLIED, Fence, RAFT_ID, applied_state, apply_entry, fence, flushed_state, former_members, row,
 };
+use crate::idle::Effect;
 use crate::kv::{DatabaseCounters, StateDb, StateView, StoreOptions};
 use crate::types::{Entry, LogId, Results, StoredMembership, encode};
 
@@ -54,6 +55,8 @@ pub struct Progress {
     pub applied: Option<LogId>,
     /// The entries after this one have only let time pass.
     pub changed: Option<LogId>,
+    /// The entries after this one have only let time pass, or recorded a backup.
+    pub edited: Option<LogId>,
     /// An error stopped the member, so nothing more will be applied.
     pub failed: bool,
     /// The next entry needs what is damaged here. Only a snapshot of another member can change that.
@@ -205,7 +208,12 @@ impl StateStore {
             raft_id,
             machine,
             current: RwLock::new(Arc::new(db.guarded_by(lock.clone()))),
-            progress: watch::Sender::new(Progress { applied, changed: applied, ..Default::default() }),
+            progress: watch::Sender::new(Progress {
+                applied,
+                changed: applied,
+                edited: applied,
+                ..Default::default()
+            }),
             hashes: HashHistory::default(),
             lineage,
             revocations: HeldRevocations::open(root),
@@ -352,8 +360,10 @@ impl StateStore {
                 Ok(applied) => {
                     all.push(applied.results);
                     now.applied = Some(entry.log_id);
-                    if applied.is_change {
-                        now.changed = now.applied;
+                    match applied.effect {
+                        Effect::PassesTime => {}
+                        Effect::RecordsBackup => now.changed = now.applied,
+                        Effect::Edits => (now.changed, now.edited) = (now.applied, now.applied),
                     }
                     // A member that cannot read its hash confirms nothing.
                     if let Ok(Some(hash)) = self.machine.compared_hash(&*db) {
@@ -394,7 +404,8 @@ impl StateStore {
         old.doom();
         self.hashes.clear();
         self.progress.send_modify(|progress| {
-            (progress.applied, progress.changed, progress.stands_still) = (applied, applied, false);
+            (progress.applied, progress.changed, progress.edited) = (applied, applied, applied);
+            progress.stands_still = false;
         });
         *self.latest() = None;
     }

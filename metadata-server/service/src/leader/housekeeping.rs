@@ -1,50 +1,16 @@
-//! Cluster time, and what the state forgets as it passes: old results of requests, and old changes of the audit log.
-
-use std::time::Duration;
+//! What the state forgets as time passes: old results of requests, and old changes of the audit log.
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, MAX_TICK_MS, REQUEST_WINDOW};
-use dfs_types::{DfsError, MonotonicMillis, Position};
+use dfs_types::limits::{MAX_CHUNKS_PER_BACKGROUND_COMMAND, REQUEST_WINDOW};
+use dfs_types::{DfsError, Position};
 use metadata_core::query;
-use server_kit::{Next, Work};
+use server_kit::Next;
 
 use super::{Timing, propose};
 use crate::pipeline::Operations;
 
 const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-
-/// Advances cluster time by this leader's own clock. Time in which no member led does not count.
-pub struct Ticker {
-    operations: Operations,
-    timing: Timing,
-    last: MonotonicMillis,
-}
-
-impl Ticker {
-    pub fn new(operations: Operations, timing: Timing) -> Self {
-        let last = operations.now();
-        Self { operations, timing, last }
-    }
-}
-
-impl Work for Ticker {
-    async fn step(&mut self) -> Result<Next, DfsError> {
-        let now = self.operations.now();
-        let millis = (now - self.last).min(MAX_TICK_MS);
-        if millis > 0 {
-            // It counts as passed before the proposal has succeeded. So some time may be lost, and none is counted
-            // twice.
-            self.last = now;
-            let unix_ms = self.operations.parts.consensus.median_unix_ms().unwrap_or(0);
-            let (audits, key_uses) = self.operations.notes_for_tick()?;
-            let link_uses = self.operations.parts.sharing.link_uses.take();
-            let tick = v1::Tick { millis, unix_ms, audits, key_uses, link_uses };
-            propose(&self.operations, Kind::Tick(tick)).await?;
-        }
-        Ok(Next::After(Duration::from_millis(self.timing.tick_ms)))
-    }
-}
 
 /// Forgets the oldest changes of the audit log when it takes more room than it may.
 pub async fn forget_changes(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {

@@ -17,9 +17,11 @@ mod rebuild;
 pub mod rewrap;
 mod scrub;
 mod signing_keys;
+mod ticker;
 mod usage;
 
 use std::future::Future;
+use std::sync::Arc;
 use std::time::Duration;
 
 use dfs_proto::v1;
@@ -79,8 +81,17 @@ impl Work for Chore {
     }
 }
 
-/// Starts and ends the leader's workers with the leadership, until `stop`.
+/// Keeps this member's time, and starts and ends the leader's workers with the leadership, until `stop`.
 pub async fn run(operations: Operations, timing: Timing, stop: CancellationToken) {
+    let parts = Arc::clone(&operations.parts);
+    tokio::select! {
+        biased;
+        () = parts.consensus.keep_time(Arc::clone(&parts.clock), timing.tick_ms) => {}
+        () = follow_leadership(operations, timing, stop) => {}
+    }
+}
+
+async fn follow_leadership(operations: Operations, timing: Timing, stop: CancellationToken) {
     let mut leadership = operations.parts.consensus.leadership();
     loop {
         let now = *leadership.borrow_and_update();
@@ -127,7 +138,7 @@ fn is_paused(consensus: &Consensus, name: &str) -> Result<bool, DfsError> {
 fn start(operations: &Operations, timing: Timing, term: u64, workers: &Workers) {
     let replicas = operations.replicas();
     replicas.start_workers(term, workers);
-    replicas.start_worker(workers, "tick", housekeeping::Ticker::new(operations.clone(), timing));
+    replicas.start_worker(workers, "tick", ticker::Ticker::new(operations.clone(), timing));
     replicas.start_worker(workers, "lifecycle", lifecycle::Lifecycle::new(operations.clone(), timing));
     replicas.start_worker(workers, "feeds", feed_retention::FeedTrimmer::new(operations.clone(), timing));
     replicas.start_worker(workers, "notifications", notifications::Notifier::new(operations.clone()));

@@ -14,9 +14,8 @@ use crate::pipeline::Operations;
 
 /// So many slices are read in the time for which an idle worker pauses: by default 8,192 rows or 2 MiB a second.
 const SLICES_PER_PAUSE: u64 = 4;
-/// Each slice is a write on every member. So after this many entries without a change, the pause between passes is
-/// [`IDLE_FACTOR`] times as long: by default an hour.
-const IDLE_ENTRIES: u64 = 3_600;
+/// Each slice is a write on every member. So while nothing changes, each pause between passes is four times the last, up to so many
+/// intervals: by default an hour.
 const IDLE_FACTOR: u64 = 60;
 
 pub async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsError> {
@@ -24,8 +23,8 @@ pub async fn step(operations: &Operations, timing: Timing) -> Result<Next, DfsEr
     let view = consensus.local_view()?;
     let scrub = query::scrub(&view)?;
     let since_ms = query::clock(&view)?.cluster_ms.saturating_sub(scrub.finished_ms);
-    let is_idle = view.position().log_index() >= consensus.idle_since().log_index() + IDLE_ENTRIES;
-    let pause_ms = timing.state_scrub_interval_ms.saturating_mul(if is_idle { IDLE_FACTOR } else { 1 });
+    let interval_ms = timing.state_scrub_interval_ms;
+    let pause_ms = (consensus.idle_ms() / 4 * 3).clamp(interval_ms, interval_ms.saturating_mul(IDLE_FACTOR));
     let is_due = !scrub.next.is_empty() || since_ms >= pause_ms;
     if !is_due || !consensus.compares_state(&view)? {
         return Ok(timing.pause());

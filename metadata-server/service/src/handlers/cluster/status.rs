@@ -101,6 +101,7 @@ impl Session {
             cluster_id: cluster.cluster_id,
             leader: self.parts().name.clone(),
             term: raft.term,
+            last_change_position: self.parts().consensus.last_edit().0,
             position: view.position().0,
             gateways,
             rollback,
