@@ -3,10 +3,10 @@
 Between puts, deletes and a `sync --watch`, a life meets slips (lifetime/slips.py). After each, an operator does only
 what the programs print (lifetime/operator.py). These rules must hold:
 
-1. An acknowledged file is *owed* while the machines' disks have a record of it, in a member or a backup, and its bytes.
-   An unplugged disk counts. Only the slip itself strikes a file off, so what the programs destroy afterwards is still
-   owed. A part of a disk with a flipped byte counts for nothing. When the operator is done, every owed file can be
-   read.
+1. An acknowledged file is *owed* while the machines' disks have a record of it, in a member or a backup, and its bytes:
+   a replica, or k different shards of one code. An unplugged disk counts. Only the slip itself strikes a file off, so
+   what the programs destroy afterwards is still owed. A part of a disk with a flipped byte counts for nothing. When the
+   operator is done, every owed file can be read.
 2. The operator can agree to two costs. A command that changes the history may drop the files that were named to them,
    and those put since the slip. A backup that they chose themselves owes only its own files. `end-recovery` excuses
    nothing.
@@ -15,8 +15,18 @@ what the programs print (lifetime/operator.py). These rules must hold:
 4. The printed advice ends at a check without problems, unless no file is owed. Then each listed file can be read or is
    named by fsck. No read gives wrong bytes, and a deleted file returns only if metadata went back in time.
 5. The sync never removes a content from its folder that no user has deleted or replaced, unless the server has it.
-6. What `serve` says about the death of a disk is tried at once, on copies (lifetime/promises.py).
+6. What `serve` says about the death of disks is tried at once, on copies (lifetime/promises.py).
 7. Another server's disk is never changed. Two of three machines go on without the first, whatever is restored there.
+8. The first start chooses an erasure code from five data disks on. A new default changes no existing bucket.
+
+Seeds below 1000 have one to four disks and small files, and try only the promises about one disk. Higher seeds also
+have files that are large enough for shards, set the default up or down, and add data disks and metadata disks. Their
+last digit gives the disks of the first start:
+
+    1, 2, 3   five, six or seven data disks
+    4, 5      one to four data disks, and one or two metadata disks
+    6, 7      five to seven data disks, and one or two metadata disks
+    8, 9, 0   one to four data disks
 
 A seed fixes the slips, but not the timing. Variables:
 

@@ -25,6 +25,8 @@ def whereabouts(world: World, file: File) -> str:
     holders = world.bays.disks | {peer.name: peer for peer in world.peers}
     parts = ("member", "backup", "chunks")
     found = [f"{part} of {name}" for name in holders for part in parts if file in getattr(holders[name].has, part)]
+    for name, holder in holders.items():
+        found += [f"shard {one.number} of {one.code} on {name}" for one in holder.has.shards if one.file == file]
     return ", ".join(found)
 
 

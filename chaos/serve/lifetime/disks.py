@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import random
+import string
 from contextlib import suppress
 from pathlib import Path
 
@@ -57,6 +58,9 @@ class Disk:
             return []
         return [f"main-disk{label['disk']}"] + ([member["name"]] if member else [])
 
+    def has_member(self) -> bool:
+        return (self.root / "metadata/member").exists()
+
     def fill(self) -> None:
         run("dd", "if=/dev/zero", f"of={self.root / FILLER}", "bs=1M", code=1)
 
@@ -85,6 +89,8 @@ class Disk:
             os.pwrite(file.fileno(), bytes([data[offset] ^ 1 << draw.randrange(8)]), offset)
         if part != "settings":
             setattr(self.has, part, frozenset())
+        if part == "chunks":
+            self.has.shards = frozenset()
         self.is_member_damaged |= part == "member"
         return f"byte {offset} of {path.relative_to(self.root)}"
 
@@ -101,7 +107,10 @@ class Bays:
     def __init__(self) -> None:
         self.disks: dict[str, Disk] = {}
         self.pulled: set[str] = set()
-        self.letters = iter("abcdefghijklmnopqrstuvwxyz")
+        # Those that are named with --metadata-disk, and those of them that the operator leaves out by mistake.
+        self.for_metadata: set[str] = set()
+        self.forgotten: set[str] = set()
+        self.letters = ("z" * turn + letter for turn in itertools.count() for letter in string.ascii_lowercase)
 
     @staticmethod
     def path(bay: str) -> Path:
@@ -110,8 +119,22 @@ class Bays:
     def paths(self) -> list[Path]:
         return [self.path(bay) for bay in self.disks]
 
-    def add(self) -> str:
+    def for_data(self) -> list[str]:
+        return [bay for bay in self.disks if bay not in self.for_metadata]
+
+    def arguments(self) -> list[str]:
+        options = [f"--metadata-disk={self.path(bay)}" for bay in sorted(self.for_metadata - self.forgotten)]
+        return [str(self.path(bay)) for bay in self.for_data()] + options
+
+    def add_all(self, data_disks: int, metadata_disks: int) -> None:
+        """Metadata disks get the first letters, because slips prefer the first disk."""
+        for is_for_metadata in [True] * metadata_disks + [False] * data_disks:
+            self.add(is_for_metadata)
+
+    def add(self, is_for_metadata: bool = False) -> str:
         bay = next(self.letters)
+        if is_for_metadata:
+            self.for_metadata.add(bay)
         self.path(bay).mkdir(parents=True)
         self.disks[bay] = Disk()
         self.mount(bay)
@@ -140,4 +163,5 @@ class Bays:
     def remove(self, bay: str) -> Disk:
         self.pull(bay)
         self.pulled.remove(bay)
+        self.for_metadata.discard(bay)
         return self.disks.pop(bay)

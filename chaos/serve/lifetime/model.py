@@ -4,11 +4,14 @@ Each content has a size of its own, from which its bytes follow. So a listing sa
 """
 
 import random
+from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
 INLINE_BYTES = 16 << 10
+# A smaller chunk gets replicas in a coded bucket too.
+CODED_BYTES = 1 << 20
 SYNCED = "synced/"
 
 
@@ -22,6 +25,13 @@ class File(NamedTuple):
 
 
 Files = frozenset[File]
+
+
+class Shard(NamedTuple):
+    file: File
+    # As in "4+2".
+    code: str
+    number: int
 
 
 def content(size: int) -> bytes:
@@ -40,12 +50,20 @@ class Holdings:
     member: Files = frozenset()
     backup: Files = frozenset()
     chunks: Files = frozenset()
+    shards: frozenset[Shard] = frozenset()
+
+
+def decodable(media: list[Holdings]) -> set[File]:
+    """Those of which these media have k different shards of one code. A disk and its clone may have the same one."""
+    counts = Counter((shard.file, shard.code) for shard in {shard for one in media for shard in one.shards})
+    return {file for (file, code), count in counts.items() if count >= int(code.partition("+")[0])}
 
 
 def surviving(files: Iterable[File], media: list[Holdings]) -> set[File]:
     """Those of which these media have a record, and the bytes."""
     recorded = {file for file in files if any(file in one.member or file in one.backup for one in media)}
-    return {file for file in recorded if file.is_inline or any(file in one.chunks for one in media)}
+    stored = decodable(media).union(*(one.chunks for one in media))
+    return {file for file in recorded if file.is_inline or file in stored}
 
 
 @dataclass
@@ -60,9 +78,9 @@ class Ledger:
     timeline: list[tuple[int, Files]] = field(default_factory=list)
     contents: int = 0
 
-    def new_size(self, is_inline: bool) -> int:
+    def new_size(self, is_inline: bool, is_large: bool) -> int:
         self.contents += 1
-        return self.contents + (100 if is_inline else 40_000)
+        return self.contents + (100 if is_inline else CODED_BYTES if is_large else 40_000)
 
     def ended(self, key: str, is_acknowledged: bool) -> None:
         """A delete or an overwrite. One that has failed may have happened all the same."""

@@ -26,6 +26,8 @@ MAX_COMMANDS = 30
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
 WAITING_MEMBER = re.compile(r"waits for `(dfsctl cluster members add [^`]+)`")
 SET_ASIDE = re.compile(r"stop this server, run (`mv .*?`), and start it again")
+FORGOTTEN_DISK = re.compile(r"add `--metadata-disk (/[^`\s]+)")
+WRONG_ROLE = re.compile(r"(/\S+) is a (data|metadata) disk")
 ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
 
 
@@ -94,7 +96,7 @@ class Operator:
         for _ in range(6):
             if not server.runs():
                 server.stop()
-                server.start(*world.bays.paths(), *world.options)
+                server.start(*world.arguments())
             if not within(PATIENCE + 20, self.watch_start, pause=0.02):
                 raise DeadEnd(f"serve does not get ready: {one_line(server.said())}")
             if server.is_ready():
@@ -133,7 +135,7 @@ class Operator:
         if not self.world.peers and (backup := self.newest_backup()):
             self.world.server.stop()
             self.restore(backup)
-            self.world.server.start(*self.world.bays.paths(), *self.world.options)
+            self.world.server.start(*self.world.arguments())
 
     def newest_backup(self) -> list[str]:
         """The greeting has named the one on a disk."""
@@ -144,7 +146,7 @@ class Operator:
 
     def answer_refusal(self, said: str) -> None:
         said = said[said.rfind("\ndfsctl: ") + 1 :]
-        if self.mount_disks() or self.heed_log():
+        if self.mount_disks() or self.heed_log() or self.name_disks_anew(said):
             return
         if lines := command_lines(said):
             return self.follow(lines)
@@ -154,6 +156,26 @@ class Operator:
             if source := self.newest_backup():
                 return self.restore(source)
         raise DeadEnd(f"serve ends, and names no way on: {one_line(said)}")
+
+    def name_disks_anew(self, said: str) -> bool:
+        """Whether the refusal has said what to change about --metadata-disk."""
+        bays = self.world.bays
+        if (found := FORGOTTEN_DISK.search(said)) and Path(found[1]).name in bays.forgotten:
+            bays.forgotten.remove(Path(found[1]).name)
+        elif found := WRONG_ROLE.search(said):
+            (bays.for_metadata.discard if found[2] == "data" else bays.for_metadata.add)(Path(found[1]).name)
+        else:
+            return False
+        note(f"operator: names {Path(found[1]).name} as the refusal says")
+        return True
+
+    def heed_advice_on_bucket(self, said: str) -> None:
+        """They have one bucket, so they know what BUCKET stands for."""
+        said = said.replace("BUCKET", BUCKET)
+        for line in quoted_commands(said) + re.findall(r": (dfsctl bucket set .+)", said):
+            code, answer = self.run(line)
+            if code != 0:
+                raise BrokenPromise(f"the printed command `{line}` fails: {one_line(answer)}")
 
     def follow(self, lines: list[str]) -> None:
         """Up to the start, which comes next anyway."""
@@ -167,7 +189,7 @@ class Operator:
                 return self.note_next_steps(said)
 
     def try_restore(self, source: list[str]) -> tuple[bool, str]:
-        words = [*map(str, self.world.bays.paths()), *self.world.options, "--restore", *source]
+        words = [*self.world.arguments(), "--restore", *source]
         with self.world.offsite.running() if source[0].startswith("s3://") else nullcontext():
             _, said = self.run(f"dfsctl serve {shlex.join(words)}")
         if is_done := "The metadata is as it was at" in said:
@@ -228,7 +250,7 @@ class Operator:
             self.has_changed_history = True
             for line in re.findall(r"`([^`]+)`", advice[1]):
                 self.run(line)
-            world.server.start(*world.bays.paths(), *world.options)
+            world.server.start(*world.arguments())
             return True
         if "take its line from the file of another metadata server" in said:
             self.take_keys_from(world.peers[0].master_keys())

@@ -50,6 +50,8 @@ def make_network() -> None:
 class Peer:
     def __init__(self, name: str, number: int) -> None:
         self.name, self.host, self.has = name, f"10.82.0.{number}", Holdings()
+        # What the making of its token has said.
+        self.warnings = ""
         self.home = Path(name).absolute()
         self.home.mkdir()
         (self.home / "systemctl").write_text(SYSTEMCTL)
@@ -69,7 +71,8 @@ class Peer:
 
     def begin_join(self) -> str:
         """Returns the fingerprint."""
-        token = must_work("cluster", "token", "create", f"{self.name}={self.host}", "--roles", "metadata,chunk,gateway")
+        done = succeeded("cluster", "token", "create", f"{self.name}={self.host}", "--roles", "metadata,chunk,gateway")
+        token, self.warnings = done.stdout, done.stderr
         log = self.home / "join.log"
         with log.open("w") as file:
             command = [*self.enter, DFSCTL, "--output", "json", "join", json.loads(token)["token"]]
@@ -92,7 +95,11 @@ class Peer:
 
 
 def must_work(*words: object) -> str:
+    return succeeded(*words).stdout
+
+
+def succeeded(*words: object) -> subprocess.CompletedProcess[str]:
     done = attempt("dfsctl", "--output", "json", *words)
     if done.returncode != 0:
         raise BrokenPromise(f"`dfsctl {' '.join(map(str, words))}` fails on a healthy server: {one_line(done.stderr)}")
-    return done.stdout
+    return done

@@ -1,5 +1,6 @@
 """What goes wrong, and what the owner of the machine does to it. Each slip says when it is possible, and how likely."""
 
+import json
 import os
 import shutil
 import signal
@@ -10,12 +11,14 @@ from pathlib import Path
 
 from helpers import run
 
+from . import redundancy
 from .client import Client
 from .disks import Disk
 from .journal import BrokenPromise, attempt, note, within
 from .model import Holdings
 from .operator import Operator
 from .peers import Peer, must_work
+from .server import BUCKET
 from .workload import put_new
 from .world import Backup, World
 
@@ -46,12 +49,16 @@ def slip(weight: Callable[[World], float]) -> Callable[[Slip], Slip]:
 
 def draw_slip(world: World) -> Slip:
     drawn = world.slips.choices([one for one, _ in SLIPS], [weight(world) for _, weight in SLIPS])[0]
-    world.has_just_grown = drawn in (add_disks, grow)
+    world.has_just_grown = drawn in (add_disks, add_metadata_disk, grow)
     return drawn
 
 
 def disks(world: World) -> int:
     return len(world.bays.disks)
+
+
+def data_disks(world: World) -> int:
+    return len(world.bays.for_data())
 
 
 def any_bay(world: World) -> str:
@@ -125,13 +132,18 @@ def pull(incident: Incident) -> None:
 @slip(lambda world: 2.5 * (disks(world) > 1 or bool(world.peers)))
 def replace(incident: Incident) -> None:
     world, draw = incident.world, incident.world.slips
-    bays = draw.sample(sorted(world.bays.disks), 2 if disks(world) > 2 and draw.random() < 0.25 else 1)
+    count = 2 if disks(world) > 2 and draw.random() < 0.25 else 1
+    if disks(world) > 4:
+        # Up to one more than the default code survives.
+        count = draw.choice([1, 2, 2, 3])
+    bays = draw.sample(sorted(world.bays.disks), count)
     if draw.random() < 0.5 or disks(world) < 3:
         halt(world)
     if draw.random() < 0.5 and not world.server.runs():
         copy_disks(world)
     note(f"{' and '.join(bays)}: dead, and replaced")
-    incident.goes_back = disks(world) - len(bays) < 2
+    has_member = world.peers or any(disk.has_member() for bay, disk in world.bays.disks.items() if bay not in bays)
+    incident.goes_back = disks(world) - len(bays) < 2 or not has_member
     for bay in bays:
         lose(incident, bay, Disk())
     if len(bays) == disks(world):
@@ -149,11 +161,15 @@ def found_another_server(incident: Incident) -> None:
     world.client = Client(world.peers[0].host, Path("first-ca.pem").absolute())
 
 
-@slip(lambda world: (0, 5, 3, 1, 0)[disks(world)] * (not world.peers))
+def may_add_disks(world: World) -> bool:
+    return not world.peers and data_disks(world) < world.shape.max_data_disks
+
+
+@slip(lambda world: {1: 5, 2: 3}.get(data_disks(world), 1) * may_add_disks(world))
 def add_disks(incident: Incident) -> None:
     world = incident.world
     halt(world)
-    count = min(world.slips.choice([1, 2, 2]), 4 - disks(world))
+    count = min(world.slips.choice([1, 2, 2]), world.shape.max_data_disks - data_disks(world))
     note(f"add {' '.join(world.bays.add() for _ in range(count))}")
 
 
@@ -237,7 +253,7 @@ def move_clock(incident: Incident) -> None:
     days, is_at_boot = world.slips.choice([-400, -1, 1, 400]), world.slips.random() < 0.7
     note(f"the clock is {days:+} days off, {'from the boot' if is_at_boot else 'for a while'}")
     server.set_clock(days * DAY * is_at_boot)
-    server.start(*world.bays.paths(), *world.options, has_own_clock=True)
+    server.start(*world.arguments(), has_own_clock=True)
     within(15, lambda: server.is_ready() or not server.runs())
     server.set_clock(days * DAY)
     time.sleep(3)
@@ -263,7 +279,7 @@ def restore_in_place(incident: Incident) -> None:
     """The disks with the metadata die, and the operator takes any backup of which the other disks have the keys."""
     world = incident.world
     backup = world.slips.choice(world.backups)
-    dead = [bay for bay, disk in world.bays.disks.items() if (disk.root / "metadata/member").exists()]
+    dead = [bay for bay, disk in world.bays.disks.items() if disk.has_member()]
     keys = set((kit_of(world) / "master.key").read_text().split())
     if len(dead) == disks(world) or not set((backup.kit / "master.key").read_text().split()) <= keys:
         return restore_on_new_disks(incident, backup)
@@ -284,11 +300,10 @@ def restore_on_new_disks(incident: Incident, backup: Backup) -> None:
     world = incident.world
     note("the machine is lost, and another takes its address")
     world.server.kill()
-    count = disks(world)
+    counts = data_disks(world), len(world.bays.for_metadata)
     for bay in list(world.bays.disks):
         world.bays.remove(bay).destroy()
-    for _ in range(count):
-        world.bays.add()
+    world.bays.add_all(*counts)
     world.copies.clear()
     shutil.rmtree(os.environ["HOME"], ignore_errors=True)
     world.options = ["--kit", str(shutil.copytree(backup.kit, Path(f"kit-{time.monotonic_ns()}").absolute()))]
@@ -297,7 +312,7 @@ def restore_on_new_disks(incident: Incident, backup: Backup) -> None:
         incident.goes_back, incident.restored = True, backup
         return incident.operator.restore(backup.source)
     if incident.operator.try_restore(backup.source)[0]:
-        world.server.start(*world.bays.paths(), *world.options)
+        world.server.start(*world.arguments())
     world.is_machine_lost = True
     world.client = Client(world.peers[0].host, Path("first-ca.pem").absolute())
 
@@ -311,3 +326,54 @@ def grow(incident: Incident) -> None:
     must_work("cluster", "approve", *fingerprints, "--master-key-file", kit_of(world) / "master.key")
     for peer in world.peers:
         peer.end_join()
+    if "cannot place the erasure code" in world.peers[-1].warnings:
+        incident.operator.heed_advice_on_bucket(world.peers[-1].warnings)
+
+
+@slip(lambda world: 4 * (world.shape.is_full and not world.peers))
+def set_default(incident: Incident) -> None:
+    """Up or down. The owner then converts the bucket as the command says, and may stop the server meanwhile."""
+    world, before = incident.world, redundancy.of_bucket()
+    chosen = world.slips.choice(redundancy.choices(data_disks(world)))
+    code, said = incident.operator.run(f"dfsctl cluster default-redundancy {chosen}")
+    if code != 0:
+        raise BrokenPromise(f"{data_disks(world)} disks cannot have the default {chosen}: {said}")
+    name = f"new-{world.ledger.contents}"
+    must_work("bucket", "create", name)
+    found = redundancy.of_bucket(), redundancy.of_bucket(name)
+    must_work("bucket", "rm", name)
+    if found != (before, chosen):
+        raise BrokenPromise(f"{BUCKET} had {before}. After the default {chosen}, it and a new bucket have {found}")
+    incident.operator.heed_advice_on_bucket(said)
+    if redundancy.of_bucket() != chosen:
+        raise BrokenPromise(f"the advice does not give {BUCKET} the default {chosen}: {said}")
+    if world.slips.random() < 0.5:
+        time.sleep(world.details.random())
+        halt(world)
+
+
+@slip(lambda world: 1.5 * (world.shape.is_full and not world.peers and len(world.bays.for_metadata) < 2))
+def add_metadata_disk(incident: Incident) -> None:
+    world = incident.world
+    halt(world)
+    note(f"add the metadata disk {(bay := world.bays.add(is_for_metadata=True))}")
+    incident.operator.start()
+
+    def have_members_moved() -> bool:
+        members = world.ask("cluster members ls").get("members", [])
+        is_there = any(member["name"] in world.bays.disks[bay].servers() for member in members)
+        return is_there and len(members) in (1, 3) and all(member["voter"] for member in members)
+
+    if not within(90, have_members_moved, pause=0.5):
+        raise BrokenPromise(f"the metadata does not move to {bay}: {json.dumps(world.ask('cluster members ls'))}")
+
+
+@slip(lambda world: bool(world.bays.for_metadata))
+def forget_metadata_disk(incident: Incident) -> None:
+    world = incident.world
+    halt(world)
+    note(f"leave out --metadata-disk {(bay := world.slips.choice(sorted(world.bays.for_metadata)))}")
+    world.bays.forgotten.add(bay)
+    incident.operator.start()
+    if world.bays.forgotten:
+        raise BrokenPromise(f"serve has started without its metadata disk {bay}, which is mounted")

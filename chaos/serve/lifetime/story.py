@@ -2,14 +2,16 @@
 
 import re
 import time
+from pathlib import Path
 
-from . import audit, slips
+from . import audit, redundancy, slips
 from .journal import BrokenPromise, DeadEnd, note, within
 from .model import SYNCED, File, names, surviving
 from .operator import NewerBackup, Operator
 from .peers import make_network, must_work
 from .promises import Promises
 from .server import BUCKET, COLLECTION_SECONDS
+from .shape import MANY
 from .slips import Incident
 from .workload import put_new, work
 from .world import Backup, World
@@ -39,10 +41,13 @@ class Life:
     def live(self) -> None:
         world = self.world
         make_network()
-        note(f"serve {' '.join(world.bays.add() for _ in range(world.slips.choice([1, 1, 2, 2, 2, 3, 3, 4])))}")
+        world.bays.add_all(world.shape.data_disks, world.shape.metadata_disks)
+        note(f"serve {' '.join(world.arguments()).replace(f'{Path.cwd()}/mnt/', '')}")
         self.operator.start()
         world.keep_access()
         must_work("bucket", "set", BUCKET, "--keep", "0")
+        if ("--erasure" in (chosen := redundancy.of_bucket())) != (world.shape.data_disks in MANY):
+            raise BrokenPromise(f"the first bucket on {world.shape.data_disks} data disks has {chosen}")
         world.watcher.restart()
         self.operator.settle()
         self.operator.after_reading = self.promises.try_new

@@ -8,7 +8,8 @@ SYNC_SECONDS = 8
 
 
 def new_file(world: World, folder: str = "", key: str = "") -> File:
-    size = world.ledger.new_size(is_inline=world.work.random() < 0.35)
+    drawn = world.work.random()
+    size = world.ledger.new_size(is_inline=drawn < 0.35, is_large=drawn > 0.6 and world.shape.is_full)
     return File(key or f"{folder}f{world.ledger.contents}", size)
 
 

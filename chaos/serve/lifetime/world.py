@@ -14,14 +14,16 @@ from typing import Any
 
 from .client import Client
 from .disks import Bays, Disk
-from .journal import attempt, within
-from .model import Files, Holdings, Ledger
+from .journal import BrokenPromise, attempt, within
+from .model import CODED_BYTES, File, Files, Holdings, Ledger, Shard, names
 from .offsite import Offsite
 from .peers import Peer
 from .server import BUCKET, HOST, ROOT, Server
+from .shape import draw_shape
 from .watcher import Watcher
 
 Json = dict[str, Any]
+CONVERSION_SECONDS = 60
 
 
 @dataclass
@@ -41,6 +43,7 @@ class World:
     def __init__(self, seed: int) -> None:
         # Apart, so that a put which fails does not change the slips that follow.
         self.slips, self.work, self.details = (random.Random(f"{seed} {use}") for use in ("slips", "work", "details"))
+        self.shape = draw_shape(seed, self.slips)
         self.bays, self.ledger, self.offsite = Bays(), Ledger(), Offsite()
         self.server = Server("serve.log", ROOT)
         self.options: list[str] = []
@@ -53,6 +56,10 @@ class World:
         self.has_just_grown = False
         self.last_error = ""
         self.client: Client
+
+    def arguments(self) -> list[str]:
+        """Those of `serve`."""
+        return [*self.bays.arguments(), *self.options]
 
     def keep_access(self) -> None:
         """Copies what a client needs to another computer."""
@@ -93,6 +100,8 @@ class World:
     def observe(self) -> None:
         """Notes which disks have the files now, by the word of a cluster in which nothing is amiss."""
         listed = self.client.listing() or frozenset()
+        if self.shape.is_full:
+            self.await_conversion(listed)
         status = self.ask("cluster status")
         if not status:
             return
@@ -107,22 +116,51 @@ class World:
 
         within(5, have_caught_up)
         leader = next(member["address"] for member in status["members"] if member["leader"])
-        copies = self.locations(listed, leader)
+        replicas, shards = self.locations(listed, leader)
         for holder in self.holders():
             own = set(holder.servers())
             is_sound = not (isinstance(holder, Disk) and holder.is_member_damaged)
             holder.has.member = listed if own & current and is_sound else frozenset()
-            holder.has.chunks = frozenset(file for file in listed if own & copies.get(file.key, set()))
+            holder.has.chunks = frozenset(file for node, file in replicas if node in own)
+            holder.has.shards = frozenset(shard for node, shard in shards if node in own)
         self.look_at_backups()
 
-    def locations(self, files: Files, address: str) -> dict[str, set[str]]:
-        """Each of these files has one chunk at most."""
+    def await_conversion(self, files: Files) -> None:
+        """A conversion deletes replicas and shards, so what is noted before its end would not stay true."""
+        unconverted: set[File] = set()
+
+        def is_converted() -> bool:
+            bucket, members = self.ask(f"bucket show {BUCKET}"), self.ask("cluster members ls").get("members", [])
+            leader = next((member["address"] for member in members if member["leader"]), None)
+            if not bucket or not leader:
+                return False
+            large = frozenset(file for file in files if file.size >= CODED_BYTES)
+            replicas, shards = self.locations(large, leader)
+            unconverted.clear()
+            unconverted.update(shard.file for _, shard in shards if shard.code != bucket["erasure"])
+            unconverted.update(file for _, file in replicas if bucket["erasure"])
+            return not unconverted and not bucket["conversion"]
+
+        if not within(CONVERSION_SECONDS, is_converted, pause=0.5):
+            raise BrokenPromise(f"a healthy server does not end the conversion of {names(unconverted) or BUCKET}")
+
+    def locations(self, files: Files, address: str) -> tuple[set[tuple[str, File]], set[tuple[str, Shard]]]:
+        """The replicas and the shards, each with its node. Each of these files has one chunk at most."""
         tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.access / "ca.pem"))
         opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), tls)
         opener.addheaders = [("authorization", f"Bearer {(self.access / 'admin.key').read_text().strip()}")]
-        found = {}
+
+        def get(route: str, file: File) -> Json:
+            with opener.open(f"https://{address}/{route}?path=/{BUCKET}/{file.key}", timeout=9) as got:
+                return json.load(got)
+
+        replicas, shards = set(), set()
         for file in (file for file in files if not file.is_inline):
-            with suppress(OSError), opener.open(f"https://{address}/stat?path=/{BUCKET}/{file.key}", timeout=9) as got:
-                chunks = json.load(got)["chunks"]
-                found[file.key] = {node for chunk in chunks for node in chunk["locations"]}
-        return found
+            with suppress(OSError):
+                for chunk in get("stat", file)["chunks"]:
+                    replicas |= {(node, file) for node in chunk["locations"]}
+                    if chunk.get("shard_locations"):
+                        stripe = get(f"chunks/{chunk['chunk_id']}/locations", file)
+                        held = [at for at in stripe["locations"] if at["shard"] is not None and not at["doubted"]]
+                        shards |= {(at["node_id"], Shard(file, stripe["erasure"], at["shard"])) for at in held}
+        return replicas, shards
