@@ -117,7 +117,7 @@ def refusals():
 
     shutil.rmtree("copy/metadata/member")
     refused("copy", "the metadata is missing")
-    Path("copy/metadata/serve.json").write_text('{"format": 2}')
+    Path("copy/metadata/serve.json").write_text('{"format": 3}')
     refused("copy", "newer release")
     shutil.rmtree("copy/metadata")
     refused("copy", "has the chunks of a cluster")
