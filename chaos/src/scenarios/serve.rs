@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::{Scenario, amount};
 use crate::cluster::{binaries, checked};
 use crate::faults::{clock, needs};
-use crate::scenario::Tier;
+use crate::scenario::{Tier, Weight};
 
 pub const SUPERVISION: Scenario = Scenario {
     name: "serve",
@@ -23,13 +23,63 @@ pub const DISKS: Scenario = Scenario {
     name: "serve-disks",
     about: "Each of three disks dies under load and is replaced, and no acknowledged file is lost. With two, the backup brings \
             the metadata back.",
-    run: |_| {
-        if !Path::new("/dev/loop-control").exists() {
-            return needs::missing("it needs loop devices");
-        }
-        needs::program(&["mkfs.ext4"], "e2fsprogs")?;
-        run_script("disk_loss.py")
+    run: |_| run_on_ext4("disk_loss.py", &[]),
+    ..Scenario::DEFAULT
+};
+
+pub const FIRST_LAYOUT: Scenario = Scenario {
+    name: "serve-first-layout",
+    about: "The first start on five data disks and a metadata disk chooses an erasure code, and keeps metadata and chunks apart. \
+            The backup that it names replaces the metadata disk.",
+    run: |_| run_script("first_layout.py"),
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+pub const TWO_DEAD_DISKS: Scenario = Scenario {
+    name: "serve-two-dead-disks",
+    about: "Under load, two of twelve data disks die, or the one or two metadata disks. No chunk is lost, and the printed commands \
+            lose no more writes than the greeting has said.",
+    run: |context| {
+        let mut variables = given(&["CHAOS_FULL"]);
+        variables.push(("CHAOS_SEED", context.seed.to_string()));
+        run_on_ext4("two_dead_disks.py", &variables)
     },
+    weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
+};
+
+pub const METADATA_DISK: Scenario = Scenario {
+    name: "serve-metadata-disk",
+    about: "Metadata disks are forgotten, mixed up, added, lost, put back and removed. No slip costs more than the start has said, \
+            and each printed way back works.",
+    run: |_| run_script("metadata_disk.py"),
+    ..Scenario::DEFAULT
+};
+
+pub const IDLE_DISKS: Scenario = Scenario {
+    name: "serve-idle-disks",
+    about: "Idle disks with only chunks get no write, and those with metadata few flushes. Links expire meanwhile, and metadata \
+            that is put back is found out.",
+    run: |_| run_on_ext4("idle_disks.py", &given(&["CHAOS_FULL", "CHAOS_SECONDS"])),
+    time_limit: Scenario::LONG_TIME_LIMIT,
+    ..Scenario::DEFAULT
+};
+
+pub const FULL_DISK: Scenario = Scenario {
+    name: "serve-full-disk",
+    about: "An operator whose disks are full does only what the programs print, and gets space. A server takes about as much as it \
+            has said.",
+    run: |_| run_on_ext4("full_disk.py", &[]),
+    ..Scenario::DEFAULT
+};
+
+pub const READ_ONLY_DISK: Scenario = Scenario {
+    name: "serve-read-only-disk",
+    about: "A disk of serve becomes read-only. Files are still read, also if it has the only metadata server, and writes return \
+            once it is repaired.",
+    run: |_| run_on_ext4("read_only_disk.py", &[]),
     ..Scenario::DEFAULT
 };
 
@@ -149,10 +199,9 @@ pub const EXPIRY: Scenario = Scenario {
             and a small bucket beside them expires on time.",
     run: |_| {
         let names = ["CHAOS_FULL", "CHAOS_SECONDS", "CHAOS_OBJECT_BYTES", "CHAOS_TRASH_SECONDS"];
-        let given = names.into_iter().filter_map(|name| Some((name, std::env::var(name).ok()?)));
-        run_script_with("expiry.py", &given.collect::<Vec<_>>())
+        run_script_with("expiry.py", &given(&names))
     },
-    weight: crate::scenario::Weight::Alone,
+    weight: Weight::Alone,
     ..Scenario::DEFAULT
 };
 
@@ -172,7 +221,7 @@ pub const BUSY_NODES: Scenario = Scenario {
         let full = std::env::var("CHAOS_FULL").unwrap_or_default();
         run_script_with("busy_nodes.py", &[("CHAOS_FULL", full)])
     },
-    weight: crate::scenario::Weight::Alone,
+    weight: Weight::Alone,
     ..Scenario::DEFAULT
 };
 
@@ -185,9 +234,22 @@ pub const BUSY_GATEWAY: Scenario = Scenario {
         run_script_with("busy_gateway.py", &[("CHAOS_FULL", full)])
     },
     tier: Tier::Ci,
-    weight: crate::scenario::Weight::Alone,
+    weight: Weight::Alone,
     ..Scenario::DEFAULT
 };
+
+/// Those of these variables that are set.
+fn given(names: &[&'static str]) -> Vec<(&'static str, String)> {
+    names.iter().filter_map(|name| Some((*name, std::env::var(name).ok()?))).collect()
+}
+
+fn run_on_ext4(script: &str, variables: &[(&str, String)]) -> Result<()> {
+    if !Path::new("/dev/loop-control").exists() {
+        return needs::missing("it needs loop devices");
+    }
+    needs::program(&["mkfs.ext4"], "e2fsprogs")?;
+    run_script_with(script, variables)
+}
 
 fn run_with_clock(script: &str) -> Result<()> {
     needs::file(clock::LIBRARY, "libfaketime")?;
