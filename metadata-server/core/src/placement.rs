@@ -5,11 +5,14 @@
 //! node's id, and the node with the smallest -log(number) / free space wins. So a node gets chunks in
 //! proportion to its free space, and when a node comes or goes, only its own share moves.
 
+mod load;
+
 use std::collections::BTreeSet;
 
 use dfs_types::NodeId;
 
 use crate::spread::Spread;
+pub use load::{NodeOrder, WriteLoad};
 
 /// A node that may get a copy.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,8 +60,31 @@ pub fn place_healthy(
     degraded: &BTreeSet<NodeId>,
     seed: &[u8],
 ) -> Vec<NodeId> {
+    rank_and_take(candidates, want, exclude, used, degraded, NodeOrder::by_hash(seed))
+}
+
+/// The same for a new chunk, whose `order` may also know the nodes' load.
+pub fn place_in_order(
+    candidates: &[Candidate],
+    want: usize,
+    exclude: &BTreeSet<NodeId>,
+    degraded: &BTreeSet<NodeId>,
+    order: NodeOrder<'_>,
+) -> Vec<NodeId> {
+    rank_and_take(candidates, want, exclude, &Spread::default(), degraded, order)
+}
+
+fn rank_and_take(
+    candidates: &[Candidate],
+    want: usize,
+    exclude: &BTreeSet<NodeId>,
+    used: &Spread,
+    degraded: &BTreeSet<NodeId>,
+    order: NodeOrder<'_>,
+) -> Vec<NodeId> {
     let suitable =
         candidates.iter().filter(|candidate| candidate.free > 0 && !exclude.contains(&candidate.node));
+    let load_of = order.keys(suitable.clone());
     let mut ranked: Vec<Ranked<'_>> = Vec::with_capacity(candidates.len());
     ranked.extend(suitable.map(|candidate| Ranked {
         candidate,
@@ -66,10 +92,11 @@ pub fn place_healthy(
         crowding: used.crowding(&candidate.domain, &candidate.zone),
         on_device: used.on_device(candidate.device),
         is_degraded: degraded.contains(&candidate.node),
-        score: score(candidate, seed),
+        load: load_of(candidate),
+        score: score(candidate, order.seed),
     }));
-    ranked.sort_by(|a, b| {
-        (a.is_nearly_full, a.score, &a.candidate.node).cmp(&(b.is_nearly_full, b.score, &b.candidate.node))
+    ranked.sort_by_key(|&Ranked { is_nearly_full, load, score, candidate, .. }| {
+        (is_nearly_full, load, score, &candidate.node)
     });
     ranked.dedup_by(|a, b| a.candidate.node == b.candidate.node);
 
@@ -101,6 +128,8 @@ struct Ranked<'a> {
     crowding: (usize, usize),
     on_device: usize,
     is_degraded: bool,
+    /// As [`NodeOrder::keys`] gives it.
+    load: (usize, u64),
     score: u128,
 }
 

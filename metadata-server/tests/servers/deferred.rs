@@ -256,3 +256,40 @@ async fn copies_that_may_be_gone_are_confirmed_before_the_one_change() {
     assert_eq!(recorded(&mut admin, "").await, ["CommitUpload"]);
     server.stop().await;
 }
+
+/// The nodes of the chunks with these numbers, in one plan of a new deferred upload.
+async fn placed(client: &mut Client, numbers: &[u8]) -> Vec<Vec<String>> {
+    let request = v1::InitUploadRequest { first_plan: None, ..begin("/data/a") };
+    let v1::InitUploadResponse { upload_id, deferral, .. } =
+        client.init_upload(request).await.unwrap().into_inner();
+    let chunk = |(index, number): (u32, &u8)| v1::SealedChunk {
+        index,
+        chunk_id: vec![*number; 32].into(),
+        sealed_length: sealed_length(1 << 20),
+        ..Default::default()
+    };
+    let sealed = (0..).zip(numbers).map(chunk).collect();
+    let request = v1::PlanChunksRequest { upload_id, deferral, sealed, ..Default::default() };
+    let plans = client.plan_chunks(request).await.unwrap().into_inner().plans;
+    let name = |planned: v1::PlannedNode| planned.node.unwrap().node_id;
+    plans.into_iter().map(|plan| plan.nodes.into_iter().map(name).collect()).collect()
+}
+
+/// By the hash alone, some disks of a busy cluster had twice the work of others.
+#[tokio::test(flavor = "multi_thread")]
+async fn chunks_in_flight_spread_evenly_and_equal_ones_share_their_nodes() {
+    let nodes = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9"];
+    let mut server = TestServer::start().await;
+    let mut admin = data_on(&mut server, &nodes).await;
+    let mut plans = Vec::new();
+    for upload in 0..15 {
+        plans.extend(placed(&mut admin, &[2 * upload, 2 * upload + 1]).await);
+        let counts = nodes.map(|node| plans.iter().flatten().filter(|name| *name == node).count());
+        let share = 3 * plans.len() / nodes.len();
+        assert!(counts.iter().all(|count| *count <= share + 2), "{counts:?}");
+    }
+    assert_eq!(placed(&mut admin, &[7, 8]).await, plans[7..9]);
+    let repeated = placed(&mut admin, &[100, 100, 100]).await;
+    assert!(repeated.iter().all(|nodes| *nodes == repeated[0]), "{repeated:?}");
+    server.stop().await;
+}

@@ -7,11 +7,15 @@
 //! One user could reserve all room with chunks that never come. So what others have reserved counts only up to an equal
 //! share of the room. Then two plans may count on the same bytes, and the node refuses one of the chunks.
 
+mod in_flight;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_RESERVATIONS};
 use dfs_types::{ChunkId, MonotonicMillis, NodeId, PrincipalId, TaskId, UploadId};
+
+use in_flight::InFlight;
 
 /// Whose room it is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -69,6 +73,7 @@ pub struct Reservations {
     on_nodes: BTreeMap<NodeId, Reserved>,
     /// Those of each user, oldest first.
     of: BTreeMap<PrincipalId, BTreeSet<ByEnd>>,
+    in_flight: InFlight,
 }
 
 type ByEnd = (MonotonicMillis, Owner, ChunkId);
@@ -101,6 +106,24 @@ impl Reservations {
         self.all.insert((owner, chunk), Reservation { nodes: nodes.to_vec(), bytes, user, until });
     }
 
+    /// From now until its end, this reservation counts as load of its nodes.
+    pub fn count_in_flight(&mut self, owner: Owner, chunk: ChunkId) {
+        if let Some(reservation) = self.all.get(&(owner, chunk)) {
+            self.in_flight.add(owner, chunk, reservation);
+        }
+    }
+
+    pub fn bytes_in_flight(&mut self, user: PrincipalId, now: MonotonicMillis) -> BTreeMap<NodeId, u64> {
+        self.expire(now);
+        self.in_flight.bytes(user)
+    }
+
+    /// Where the user has this chunk in flight.
+    pub fn nodes_in_flight(&self, user: PrincipalId, chunk: ChunkId) -> &[NodeId] {
+        let found = self.in_flight.owner_of(user, chunk).and_then(|owner| self.all.get(&(owner, chunk)));
+        found.map_or(&[], |reservation| reservation.nodes.as_slice())
+    }
+
     /// The oldest one of the user who has most.
     fn least_needed(&self) -> Option<(Owner, ChunkId)> {
         let most = self.of.values().max_by_key(|reserved| reserved.len())?;
@@ -111,6 +134,7 @@ impl Reservations {
     pub fn end(&mut self, owner: Owner, chunk: ChunkId) -> Option<Reservation> {
         let ended = self.all.remove(&(owner, chunk))?;
         self.by_end.remove(&(ended.until, owner, chunk));
+        self.in_flight.remove(owner, chunk, &ended);
         let user = ended.user;
         if let Some(reserved) = self.of.get_mut(&user) {
             reserved.remove(&(ended.until, owner, chunk));
@@ -216,6 +240,29 @@ mod tests {
         assert_eq!(on(&mut reservations, 20), [(0, 0), (0, 3), (0, 0)]);
         assert_eq!(on(&mut reservations, 20 + GRANT_LIFETIME_MS), [(0, 0); 3]);
         assert!(reservations.all.is_empty() && reservations.by_end.is_empty() && reservations.of.is_empty());
+    }
+
+    #[test]
+    fn load_is_of_one_user_and_ends_with_its_reservation() {
+        let mut reservations = Reservations::default();
+        let (n1, n2, bob) = (node("n1"), node("n2"), PrincipalId([0xbb; 16]));
+        let both = [n2.clone(), n1.clone()];
+        reservations.reserve(UPLOAD, chunk(1), &both, 3, 0);
+        reservations.reserve(UPLOAD, chunk(2), &both[1..], 4, 1);
+        reservations.reserve(UPLOAD, chunk(3), &both, 100, 1);
+        for counted in [1, 1, 2, 9] {
+            reservations.count_in_flight(UPLOAD.0, chunk(counted));
+        }
+        assert_eq!(reservations.nodes_in_flight(ANN, chunk(1)), both);
+        for (user, other) in [(bob, 1), (ANN, 0), (ANN, 3)] {
+            assert!(reservations.nodes_in_flight(user, chunk(other)).is_empty());
+        }
+        reservations.end(UPLOAD.0, chunk(3));
+        assert_eq!(reservations.bytes_in_flight(ANN, 1), BTreeMap::from([(n1.clone(), 7), (n2, 3)]));
+        assert!(reservations.bytes_in_flight(bob, 1).is_empty());
+        assert_eq!(reservations.bytes_in_flight(ANN, GRANT_LIFETIME_MS), BTreeMap::from([(n1, 4)]));
+        reservations.end_all(UPLOAD.0);
+        assert!(reservations.bytes_in_flight(ANN, GRANT_LIFETIME_MS).is_empty());
     }
 
     #[test]

@@ -1,6 +1,8 @@
 //! How many bytes a node may still get: what it said to have free, without what is reserved there and what was written
 //! since.
 
+use std::collections::BTreeMap;
+
 use dfs_types::{ChunkId, MonotonicMillis, NodeId, PrincipalId, TaskId, UploadId};
 
 use super::registry::{Known, NodeRegistry};
@@ -72,6 +74,21 @@ impl NodeRegistry {
         now: MonotonicMillis,
     ) {
         self.lock().reservations.reserve((Owner::Upload(upload), user), chunk, nodes, bytes, now);
+    }
+
+    /// Counts a reserved chunk as load of its nodes, until its reservation ends.
+    pub fn count_in_flight(&self, upload: UploadId, chunk: ChunkId) {
+        self.lock().reservations.count_in_flight(Owner::Upload(upload), chunk);
+    }
+
+    /// The bytes of this user's chunks that count as load, by node.
+    pub fn bytes_in_flight(&self, user: PrincipalId, now: MonotonicMillis) -> BTreeMap<NodeId, u64> {
+        self.lock().reservations.bytes_in_flight(user, now)
+    }
+
+    /// The nodes of this chunk, if it is among them.
+    pub fn nodes_in_flight(&self, user: PrincipalId, chunk: ChunkId) -> Vec<NodeId> {
+        self.lock().reservations.nodes_in_flight(user, chunk).to_vec()
     }
 
     /// Reserves room for a copy until what this returns is dropped.

@@ -11,10 +11,9 @@ use dfs_types::limits::{GRANT_LIFETIME_MS, MAX_PLAN_CHUNKS, MAX_TICK_MS};
 use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, NodeId, PrincipalId, RealmId, Step, UploadId};
 use metadata_core::authz::{Authorized, Viewer};
 use metadata_core::kv::KvRead;
-use metadata_core::placement::{Candidate, place, place_healthy};
+use metadata_core::placement::{Candidate, NodeOrder, WriteLoad, place_in_order};
 use metadata_core::query::{self, UploadView};
 use metadata_core::rows::ChunkKey;
-use metadata_core::spread::Spread;
 use replica_manager::node_registry::heartbeats::Verdict;
 use replica_manager::{GrantFor, NodeAt, NodeTable};
 
@@ -92,17 +91,29 @@ impl Session {
             };
             let mut chosen: Vec<Chosen> = Vec::new();
             let mut bytes: BTreeMap<NodeId, u64> = BTreeMap::new();
+            let (registry, user, now) = (&self.parts().registry, self.principal_id()?, self.operations.now());
+            let mut in_flight = follows_load(request).then(|| registry.bytes_in_flight(user, now));
             for chunk in request.sealed.iter().chain(&unsealed) {
                 let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
                 if !chunk.must_send && stored.contains(&(chunk_id, chunk.sealed_length)) {
                     plans.push(v1::ChunkPlan { index: chunk.index, stored: true, ..Default::default() });
                     continue;
                 }
-                self.parts().registry.plan_again(id, chunk_id);
+                let same_chunk = match chosen.iter().find(|earlier| earlier.id == chunk_id) {
+                    Some(earlier) => earlier.nodes.clone(),
+                    None => registry.nodes_in_flight(user, chunk_id),
+                };
+                registry.plan_again(id, chunk_id);
                 let seed = [&realm.0[..], &chunk_id.0[..]].concat();
+                let load = in_flight.as_ref().map(|in_flight| WriteLoad {
+                    in_flight,
+                    same_chunk: &same_chunk,
+                    piece_bytes: chunk.sealed_length,
+                });
+                let order = NodeOrder { seed: &seed, load };
                 let stripe =
-                    striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, &seed));
-                let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, &seed);
+                    striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, order));
+                let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, order);
                 let (code, nodes, each) = match stripe.transpose()?.flatten() {
                     Some((nodes, each)) if self.are_healthy(&nodes) => (policy.erasure(), nodes, each),
                     Some((nodes, each)) => match replicas() {
@@ -115,6 +126,9 @@ impl Session {
                 };
                 for node in &nodes {
                     *bytes.entry(node.clone()).or_default() += each;
+                    if let Some(in_flight) = &mut in_flight {
+                        *in_flight.entry(node.clone()).or_default() += each;
+                    }
                 }
                 chosen.push(Chosen { index: chunk.index, id: chunk_id, code, nodes, each });
             }
@@ -132,9 +146,11 @@ impl Session {
             };
             let (for_replicas, for_shards) =
                 (grants_for(false, &grant_for)?, grants_for(true, &grant_for.for_shards())?);
-            let (user, now) = (self.principal_id()?, self.operations.now());
             for Chosen { index, id: chunk_id, code, nodes, each } in chosen {
-                self.parts().registry.reserve((id, user), chunk_id, &nodes, each, now);
+                registry.reserve((id, user), chunk_id, &nodes, each, now);
+                if in_flight.is_some() {
+                    registry.count_in_flight(id, chunk_id);
+                }
                 let grants = if code.is_some() { &for_shards } else { &for_replicas };
                 let nodes = nodes.iter().filter_map(|node| grants.get(node).cloned()).collect();
                 let (data_shards, parity_shards) = code.map_or((0, 0), ErasureCode::numbers);
@@ -228,13 +244,14 @@ impl Session {
         sealed_length: u64,
         exclude: &BTreeSet<NodeId>,
         planned: &BTreeMap<NodeId, u64>,
-        seed: &[u8],
+        order: NodeOrder<'_>,
     ) -> Result<Vec<NodeId>, DfsError> {
-        let user = self.principal_id()?;
+        let (user, seed) = (self.principal_id()?, order.seed);
         let pieces = policy.target as usize;
         let request = PlacementRequest { pieces, bytes: sealed_length, user, planned, seed };
-        let sampled =
-            self.place_in_sample(table, request, |sample| Some(place(sample, pieces, exclude, seed)));
+        let degraded = self.parts().registry.degraded();
+        let place = |candidates: &[Candidate]| place_in_order(candidates, pieces, exclude, &degraded, order);
+        let sampled = self.place_in_sample(table, request, |sample| Some(place(sample)));
         if let Some(nodes) = sampled {
             return Ok(nodes);
         }
@@ -248,8 +265,7 @@ impl Session {
             }
             roomy.extend(self.candidate(at, user, sealed_length, planned));
         }
-        let (want, degraded) = (policy.target as usize, self.parts().registry.degraded());
-        let mut nodes = place_healthy(&roomy, want, exclude, &Spread::default(), &degraded, seed);
+        let mut nodes = place(&roomy);
         let min_ack = policy.min_ack.max(1) as usize;
         if nodes.len() >= min_ack {
             if !spread_over_domains(&mut nodes, &roomy, min_ack, exclude, seed) {
@@ -349,6 +365,13 @@ impl Session {
         }
         Ok(grants)
     }
+}
+
+/// Whether these chunks avoid busy nodes, and count as load. Those of a deferred upload do, because it is short, so its reservations
+/// end soon after its transfers. Other chunks must find the nodes that have them again by the hash: a long upload may be resumed,
+/// and nobody looks up a chunk that is not sealed yet.
+fn follows_load(request: &v1::PlanChunksRequest) -> bool {
+    !request.deferral.is_empty() && request.unsealed.is_empty()
 }
 
 /// Gives chunks that are not sealed yet an id for placement and reservations. It follows from the secret, so equal content

@@ -9,6 +9,7 @@ use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_RECEIPTS_PER_CHUNK;
 use dfs_types::{ChunkKey, DfsError, ErasureCode, ErrorCode};
+use metadata_core::placement::NodeOrder;
 use metadata_core::query::{self, ChunkView};
 use replica_manager::{GrantFor, NodeTable, ReceiptScope};
 
@@ -54,6 +55,7 @@ impl Session {
         let ChunkView { key, sealed_length, .. } = chunk;
         let table = NodeTable::load(self.replicas(), &view)?;
         let (seed, planned) = ([key.realm.to_vec(), key.chunk.to_vec()].concat(), BTreeMap::new());
+        let order = NodeOrder::by_hash(&seed);
         let mut stripe = None;
         // AddStripes takes shards only for a chunk that the state knows to be lost.
         if let Some(code) = chunk.erasure.filter(|_| chunk.present + chunk.leaving() == 0) {
@@ -61,14 +63,14 @@ impl Session {
             let planning = StripePlanning { code, table: &table, exclude: &exclude, domains_in_cluster };
             let sealed =
                 v1::SealedChunk { sealed_length, may_stripe: request.may_stripe, ..Default::default() };
-            stripe = self.choose_stripe(&planning, &sealed, &planned, &seed)?;
+            stripe = self.choose_stripe(&planning, &sealed, &planned, order)?;
         }
         let (code, realm, nodes, bytes) = match stripe {
             Some((nodes, bytes)) => (chunk.erasure, key.realm.of_shards(), nodes, bytes),
             None => {
                 // One copy is better than none, and repair makes the others.
                 let policy = v1::Policy { target: chunk.wanted, min_ack: 1, ..Default::default() };
-                let nodes = self.choose(&table, &policy, sealed_length, &exclude, &planned, &seed)?;
+                let nodes = self.choose(&table, &policy, sealed_length, &exclude, &planned, order)?;
                 (None, key.realm, nodes, sealed_length)
             }
         };

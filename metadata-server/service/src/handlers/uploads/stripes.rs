@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1;
 use dfs_types::erasure::MIN_CODED_BYTES;
 use dfs_types::{DfsError, ErasureCode, ErrorCode, NodeId};
+use metadata_core::placement::{Candidate, NodeOrder, WriteLoad, place_in_order};
 use metadata_core::query::{ChunkView, StripeView};
-use metadata_core::stripes::{place_healthy_stripe, place_stripe, shard_bytes};
+use metadata_core::stripes::{fits, shard_bytes};
 use replica_manager::{GrantFor, NodeTable};
 
 use super::sampled_placement::PlacementRequest;
@@ -33,7 +34,7 @@ impl Session {
         planning: &StripePlanning<'_>,
         chunk: &v1::SealedChunk,
         planned: &BTreeMap<NodeId, u64>,
-        seed: &[u8],
+        order: NodeOrder<'_>,
     ) -> Result<Option<(Vec<NodeId>, u64)>, DfsError> {
         if !chunk.may_stripe || chunk.must_send || chunk.sealed_length < MIN_CODED_BYTES {
             return Ok(None);
@@ -41,18 +42,21 @@ impl Session {
         let StripePlanning { code, table, exclude, domains_in_cluster } = *planning;
         let bytes = shard_bytes(code, chunk.sealed_length);
         let user = self.principal_id()?;
-        let request = PlacementRequest { pieces: code.shards(), bytes, user, planned, seed };
-        let sampled = self.place_in_sample(table, request, |sample| {
-            place_stripe(code, sample, exclude, domains_in_cluster, seed)
-        });
-        if let Some(nodes) = sampled {
+        let request = PlacementRequest { pieces: code.shards(), bytes, user, planned, seed: order.seed };
+        let order =
+            NodeOrder { load: order.load.map(|load| WriteLoad { piece_bytes: bytes, ..load }), ..order };
+        let degraded = self.parts().registry.degraded();
+        let place = |candidates: &[Candidate]| {
+            let nodes = place_in_order(candidates, code.shards(), exclude, &degraded, order);
+            let chosen = candidates.iter().filter(|candidate| nodes.contains(&candidate.node));
+            fits(code, chosen.map(|candidate| candidate.domain.as_str()), domains_in_cluster).then_some(nodes)
+        };
+        if let Some(nodes) = self.place_in_sample(table, request, place) {
             return Ok(Some((nodes, bytes)));
         }
         let candidates: Vec<_> =
             table.iter().filter_map(|at| self.candidate(at, user, bytes, planned)).collect();
-        let degraded = self.parts().registry.degraded();
-        let nodes = place_healthy_stripe(code, &candidates, exclude, &degraded, domains_in_cluster, seed);
-        Ok(nodes.map(|nodes| (nodes, bytes)))
+        Ok(place(&candidates).map(|nodes| (nodes, bytes)))
     }
 
     /// Where the shards of a chunk can be read. None: it has none, or the reader gets by with its replicas.
