@@ -4,12 +4,14 @@
 """
 
 import contextlib
+import os
 import random
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from pathlib import Path
 
 from limited_disks import BYTES_PER_SECOND, MIB, Counters, Disk, limited
 from s3 import S3, Response
@@ -30,6 +32,8 @@ class Run:
     seconds: float
     slow_downs: int
     disks: list[Counters]
+    # The share of the machine's CPU time that nothing used. Near zero, the disks were not the limit.
+    idle_cpu: float
 
     def per_second(self) -> float:
         return self.objects / self.seconds
@@ -75,14 +79,14 @@ class Load:
     def measure(self, request: Callable[[S3, int], Response], numbers: Iterator[int]) -> Run:
         """From the first request to the last response."""
         with limited(self.disks):
-            before, began = [disk.counters() for disk in self.disks], time.monotonic()
+            before, idle, began = [disk.counters() for disk in self.disks], idle_seconds(), time.monotonic()
             objects, slow_downs = self.send_all(request, numbers)
             done = [disk.counters() - earlier for disk, earlier in zip(self.disks, before, strict=True)]
-            seconds = time.monotonic() - began
+            seconds, idle = time.monotonic() - began, idle_seconds() - idle
         fastest = max(max(disk.read_bytes, disk.written_bytes) for disk in done) / seconds
         if fastest > LIMIT_TOLERANCE * BYTES_PER_SECOND:
             raise BenchError(f"the limit does not bind on this machine: a disk moved {fastest / MIB:.1f} MiB/s")
-        return Run(objects, self.size, seconds, slow_downs, done)
+        return Run(objects, self.size, seconds, slow_downs, done, idle / seconds)
 
     def send_all(self, request: Callable[[S3, int], Response], numbers: Iterator[int]) -> tuple[int, int]:
         """Returns how many requests succeeded, and how many responses asked for backoff."""
@@ -103,6 +107,12 @@ class Load:
         with ThreadPoolExecutor(self.streams) as pool:
             slow_downs = [count for counts in pool.map(stream, range(self.streams)) for count in counts]
         return len(slow_downs), sum(slow_downs)
+
+
+def idle_seconds() -> float:
+    """Since the machine's start, of the average core. Waiting for a disk counts."""
+    idle, iowait = Path("/proc/stat").read_text().split()[4:6]
+    return (int(idle) + int(iowait)) / os.sysconf("SC_CLK_TCK") / os.sysconf("SC_NPROCESSORS_ONLN")
 
 
 def with_backoff(request: Callable[[S3, int], Response], client: S3, number: int) -> int:

@@ -124,15 +124,16 @@ def report(figures: Figures) -> str:
 
 
 def disk_activity(figures: Figures) -> str:
-    """What explains a rate: amplification, disks that wait, and the limit of operations."""
-    lines = [["limited disks", "bytes for a byte", "share of bandwidth", "operations/s", "operations an object"]]
+    """What explains a rate: amplification, disks that wait, the limit of operations, and the CPU."""
+    lines = [["limited disks", "bytes for a byte", "share of bandwidth", "operations/s", "for an object", "idle CPU"]]
     for name, run in runs(figures):
         moved = [disk.read_bytes + disk.written_bytes for disk in run.disks]
-        operations = [disk.reads + disk.writes for disk in run.disks]
+        operations = [disk.reads + disk.writes + disk.flushes for disk in run.disks]
         shares = [size / run.seconds / BYTES_PER_SECOND for size in moved]
         rates = [count / run.seconds for count in operations]
         spans = [f"{number(min(values))} to {number(max(values))}" for values in (shares, rates)]
-        lines.append([name, ratio(sum(moved), run.objects * run.size), *spans, ratio(sum(operations), run.objects)])
+        amplification, each = ratio(sum(moved), run.objects * run.size), ratio(sum(operations), run.objects)
+        lines.append([name, amplification, *spans, each, number(run.idle_cpu)])
     return table(lines) if figures else ""
 
 

@@ -39,7 +39,7 @@ JANITOR_SECONDS = 60
 
 @dataclass(frozen=True)
 class Counters:
-    """Requests that a disk has completed. The kernel also counts a flush without data as a write."""
+    """Requests that a disk has completed. Each read, write and flush is one operation."""
 
     reads: int
     read_bytes: int
@@ -110,8 +110,7 @@ class Disk:
         os.ftruncate(self.content, DISK_BYTES)
         self.lower = attach(self.content, 0)
         self.upper = attach(os.open(f"/dev/loop{self.lower}", os.O_RDWR | os.O_DIRECT), LO_FLAGS_DIRECT_IO)
-        self.sysfs = Path(f"/sys/block/loop{self.upper}")
-        (self.sysfs / "queue/read_ahead_kb").write_text(str(READ_AHEAD_KIB))
+        Path(f"/sys/block/loop{self.upper}/queue/read_ahead_kb").write_text(str(READ_AHEAD_KIB))
         self.path = folder / f"disk{self.upper}"
         self.path.mkdir()
 
@@ -127,8 +126,9 @@ class Disk:
         os.ftruncate(self.content, DISK_BYTES)
 
     def counters(self) -> Counters:
-        fields = [int(field) for field in (self.sysfs / "stat").read_text().split()]
-        return Counters(fields[0], fields[2] * 512, fields[4], fields[6] * 512, fields[15])
+        fields = [int(field) for field in Path(f"/sys/block/loop{self.lower}/stat").read_text().split()]
+        # On the lower device each flush is a request of its own, which the kernel also counts as a write.
+        return Counters(fields[0], fields[2] * 512, fields[4] - fields[15], fields[6] * 512, fields[15])
 
     def sync(self) -> None:
         output(["sync", "--file-system", self.path])
