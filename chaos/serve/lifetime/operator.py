@@ -26,7 +26,7 @@ MAX_COMMANDS = 30
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
 WAITING_MEMBER = re.compile(r"waits for `(dfsctl cluster members add [^`]+)`")
 SET_ASIDE = re.compile(r"stop this server, run (`mv .*?`), and start it again")
-FORGOTTEN_DISK = re.compile(r"add `--metadata-disk (/[^`\s]+)")
+FORGOTTEN_DISK = re.compile(r"Add `--metadata-disk (/[^`\s]+)")
 WRONG_ROLE = re.compile(r"(/\S+) is a (data|metadata) disk")
 ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
 
