@@ -196,6 +196,9 @@ pub struct Settings {
     /// How long a server without data waits for a call of a cluster that may be there already, before it forms one
     #[arg(long, hide = true)]
     pub founding_pause_ms: Option<u64>,
+    /// For one member of a cluster, whose disk is slower than the others': it leads only while they are no quorum
+    #[arg(long, hide = true)]
+    pub avoid_leading: Option<bool>,
 }
 
 impl Default for Settings {
@@ -259,6 +262,7 @@ impl Default for Settings {
             snapshot_entries: None,
             keep_entries: None,
             founding_pause_ms: Some(limits::FOUNDING_PAUSE_MS),
+            avoid_leading: None,
         }
     }
 }

@@ -341,6 +341,7 @@ fn raft_settings(
     settings.election_min = setup.election_min;
     settings.election_max = setup.election_max;
     settings.read_lease = setup.read_lease;
+    settings.avoid_leading = setup.avoid_leading;
     settings.compression = setup.compression;
     settings.block_cache_bytes = setup.block_cache_bytes;
     settings.log_retention_bytes = setup.log_retention_bytes;

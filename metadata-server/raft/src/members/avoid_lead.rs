@@ -24,7 +24,7 @@ pub async fn watch(raft: Raft, greeter: Greeter, peers: Peers, leaving: Leaving)
         sleep(POLL).await;
         let now = raft.metrics().borrow().clone();
         // The snapshot for a learner would begin again.
-        let has_learner = now.membership_config.membership().learner_ids().next().is_some();
+        let has_learner = now.membership_config.membership().non_write_voter_ids().next().is_some();
         if now.state != ServerState::Leader || has_learner {
             continue;
         }
