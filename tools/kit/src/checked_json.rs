@@ -41,9 +41,12 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8], format: u32) -> io::Result<T> {
     let stated = object.as_object_mut().and_then(|fields| fields.remove(CHECKSUM));
     if object["format"].as_u64() > Some(format.into()) {
         // The damage may be in this very number.
-        let mut own = object.clone();
-        own["format"] = format.into();
-        if stated != Some(checksum(own)) {
+        let was_written_as = |known: u32| {
+            let mut own = object.clone();
+            own["format"] = known.into();
+            stated == Some(checksum(own))
+        };
+        if !(1..=format).any(was_written_as) {
             return Err(io::Error::new(ErrorKind::Unsupported, "a newer release has written it"));
         }
     }
