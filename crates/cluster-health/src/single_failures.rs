@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1;
 
 use crate::survival::quorum_survives;
-use crate::{Finding, HealthFacts, Remedy, Step, backups, text};
+use crate::{Finding, HealthFacts, Remedy, Setup, Step, Supervisor, backups, text};
 
 /// A warning, because a bucket with one copy, or a cluster for tests, can be what the operator wants.
 const CODE: &str = "no_fault_tolerance";
@@ -161,10 +161,17 @@ fn of_only_member(
         node.device.is_empty() || facts.member_devices.get(name).is_none_or(|own| *own == node.device)
     };
     let is_one_disk = matches!(&status.nodes[..], [node] if is_beside(node));
-    let is_frequent =
-        |record: &v1::BackupRecord| record.is_scheduled() && record.job().period_ms <= FREQUENT_BACKUP_MS;
+    // The operator has chosen it with `dfsctl serve --metadata-disk`, and each start says what it can cost.
+    let is_on_metadata_disk =
+        Setup::of(status).supervisor_of(name) == Supervisor::Serve && !status.nodes.iter().any(is_beside);
+    // `dfsctl serve` names a longer period while nothing changes, and goes back to 5 minutes with the first change.
+    let is_frequent = |record: &v1::BackupRecord| {
+        record.is_scheduled()
+            && (record.job().period_ms <= FREQUENT_BACKUP_MS || backups::is_of_serve(record))
+    };
     if layout.machines == 1
-        && (is_one_disk || (layout.devices <= 2 && backups::elsewhere(status).any(is_frequent)))
+        && (is_one_disk
+            || ((layout.devices <= 2 || is_on_metadata_disk) && backups::elsewhere(status).any(is_frequent)))
     {
         return None;
     }
@@ -235,6 +242,19 @@ mod tests {
         check(&machine("xyz", "xyz"), &[]);
         check(&machine("xxy", "xyz"), &["one disk stops"]);
         check(&machine("xxx", "xxx"), &["one disk makes files unreadable", "one disk stops"]);
+    }
+
+    #[test]
+    fn a_single_metadata_disk_of_serve_is_no_finding_while_it_has_a_frequent_backup() {
+        let served = |members: &str, minutes, on_source_device| {
+            let mut cluster = backed_up(machine(members, "xyz"), minutes, on_source_device);
+            cluster.0.members[0].supervisor = "serve".into();
+            cluster
+        };
+        check(&served("s", 5, false), &[]);
+        check(&served("s", 5, true), &["loses every file"]);
+        check(&served("s", 1440, false), &["since the backup of"]);
+        check(&served("x", 5, false), &["since the backup of"]);
     }
 
     /// `--copies 3` was advised for three copies in three folders of one disk.

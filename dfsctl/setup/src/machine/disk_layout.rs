@@ -20,12 +20,14 @@ pub(crate) const BACKUP_PERIOD_MS: u64 = 5 * 60_000;
 /// The fewest that outlast the loss of one.
 pub(crate) const MEMBERS: usize = 3;
 
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct DiskLayout {
     /// The disks that have a member.
     pub members: Vec<PathBuf>,
     /// The disk to which the only member is backed up.
     pub backup: Option<PathBuf>,
+    /// The only member's disk has no chunks, as with `dfsctl serve --metadata-disk`.
+    pub is_apart: bool,
 }
 
 pub(crate) fn member_dir(disk: &Path) -> PathBuf {
@@ -67,7 +69,7 @@ impl DiskLayout {
                 .find(|disk| backup_dir(disk).exists() && device_of(disk) == device_of(chosen))
                 .cloned()
         };
-        Self { members, backup: backup.as_ref().and_then(in_use).or(backup) }
+        Self { members, backup: backup.as_ref().and_then(in_use).or(backup), is_apart: false }
     }
 
     /// Whether two of its folders are on one device.
@@ -90,7 +92,8 @@ mod tests {
         let device_of =
             |dir: &Path| dir.file_name().map_or("s", |name| &name.to_str().unwrap()[..1]).to_owned();
         let check = |disks: &str, members: &str, backup: &str| {
-            let expected = DiskLayout { members: paths(members), backup: paths(backup).pop() };
+            let expected =
+                DiskLayout { members: paths(members), backup: paths(backup).pop(), is_apart: false };
             assert_eq!(DiskLayout::on_devices(&paths(disks), device_of), expected, "{disks}");
         };
         check("a1 a2 a3", "a1", "");

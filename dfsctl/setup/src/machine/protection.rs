@@ -1,10 +1,11 @@
-//! What the loss of one disk would cost a cluster of one machine now. A [`DiskLayout`] is only a plan, so its promise is printed
-//! when the cluster's status bears it out, and until then what is lacking.
+//! What the loss of one or two disks would cost a cluster of one machine now. A [`DiskLayout`] is only a plan, so its promise is
+//! printed when the cluster's status bears it out, and until then what is lacking.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use cluster_health::text;
-use dfs_client::{Client, Policy, v1};
+use dfs_client::{Client, DfsError, Policy, v1};
 use dfs_transfer::backup::BackupFolder;
 
 use super::disk_layout::{BACKUP_PERIOD_MS, DiskLayout, MEMBERS, backup_dir};
@@ -12,7 +13,7 @@ use crate::format;
 use crate::node::liveness::{is_unheard, unconfirmed};
 
 /// A start does not wait longer for the status.
-const CALL_LIMIT: Duration = Duration::from_secs(3);
+pub(crate) const CALL_LIMIT: Duration = Duration::from_secs(3);
 /// Chunk servers that have just started report within this time.
 const SETTLE_LIMIT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(250);
@@ -20,11 +21,30 @@ const POLL: Duration = Duration::from_millis(250);
 pub(crate) const UNKNOWN: &str =
     "It is not known yet what the loss of a disk would cost: `dfsctl cluster status` says what may fail.";
 
+/// The buckets as of the cluster's last change. A listing is audited, so each would wake the disks of the members.
+#[derive(Default)]
+pub(crate) struct BucketCache {
+    /// 0: unknown.
+    last_change: u64,
+    buckets: Vec<v1::Bucket>,
+}
+
+impl BucketCache {
+    /// Returns the status that it has followed.
+    async fn refresh(&mut self, client: &Client) -> Result<v1::ClusterStatusResponse, DfsError> {
+        let status = client.status().await?;
+        if self.last_change == 0 || self.last_change != status.last_change_position {
+            *self = Self { buckets: client.buckets().await?, last_change: status.last_change_position };
+        }
+        Ok(status)
+    }
+}
+
 /// For the result of a command that has started chunk servers.
 pub(crate) async fn describe_settled(layout: Option<&DiskLayout>, client: &Client) -> Option<String> {
     let (layout, began) = (layout?, Instant::now());
     while began.elapsed() < SETTLE_LIMIT {
-        if let Some(text) = describe(layout, client).await {
+        if let Some(text) = describe(layout, client, &mut BucketCache::default()).await {
             return Some(text);
         }
         tokio::time::sleep(POLL).await;
@@ -33,21 +53,67 @@ pub(crate) async fn describe_settled(layout: Option<&DiskLayout>, client: &Clien
 }
 
 /// None if the cluster cannot tell now.
-pub(crate) async fn describe(layout: &DiskLayout, client: &Client) -> Option<String> {
+pub(crate) async fn describe(
+    layout: &DiskLayout,
+    client: &Client,
+    cache: &mut BucketCache,
+) -> Option<String> {
     if layout.members.len() == 1 && layout.backup.is_none() {
         return Some(promise(layout));
     }
-    let ask = async { tokio::try_join!(client.status(), client.buckets()) };
-    let (status, buckets) = tokio::time::timeout(CALL_LIMIT, ask).await.ok()?.ok()?;
+    let status = tokio::time::timeout(CALL_LIMIT, cache.refresh(client)).await.ok()?.ok()?;
+    let buckets = &cache.buckets;
     let mut gaps = Vec::from_iter(metadata_gap(layout, &status));
-    gaps.extend(chunk_gaps(&status, &buckets, layout.shares_device()));
+    let is_metadata_safe = gaps.is_empty();
+    gaps.extend(chunk_gaps(&status, buckets, layout.shares_device()));
     if gaps.is_empty() {
-        return is_counted(&status).then(|| promise(layout));
+        return is_counted(&status).then(|| promise(layout) + about_chunks(layout, &status, buckets));
     }
-    Some(format::printable(&format!(
+    let warning = format::printable(&format!(
         "The loss of one disk can lose files or stop the server: {}. See `dfsctl cluster check`.",
         gaps.join("; ")
-    )))
+    ));
+    // What a metadata disk can take with it does not depend on the chunks.
+    Some(if layout.is_apart && is_metadata_safe {
+        format!("{warning}\n{}", promise(layout))
+    } else {
+        warning
+    })
+}
+
+/// What [`promise`] leaves open. Three members survive only one of their disks, so no sentence says that any two may die.
+fn about_chunks(
+    layout: &DiskLayout,
+    status: &v1::ClusterStatusResponse,
+    buckets: &[v1::Bucket],
+) -> &'static str {
+    match (layout.is_apart, disks_chunks_survive(status, buckets)) {
+        (true, 0) => "\nThe loss of one data disk can lose chunks.",
+        (true, 1) => "\nIf any one data disk dies, no chunk is lost.",
+        (true, _) => "\nIf any two data disks die, no chunk is lost.",
+        (false, 2..) if layout.members.len() == MEMBERS && !layout.shares_device() => {
+            "\nIf any two disks die, no chunk is lost. But if both have the metadata, the service stops until you run \
+             `dfsctl cluster recover`, which goes on from the third and loses the writes that had not reached it."
+        }
+        (false, _) => "",
+    }
+}
+
+/// Both the chunks that are stored and those of later puts. Placement does not keep copies off one device that has two folders.
+fn disks_chunks_survive(status: &v1::ClusterStatusResponse, buckets: &[v1::Bucket]) -> usize {
+    let disks = status.nodes.len();
+    let devices: BTreeSet<_> =
+        status.nodes.iter().map(|node| &node.device).filter(|name| !name.is_empty()).collect();
+    if devices.len() < disks {
+        return 0;
+    }
+    let spare = |policy: Option<v1::Policy>| match policy.and_then(|policy| policy.erasure()) {
+        Some(code) => code.parity_shards(),
+        None => Policy::resolved(policy).target.saturating_sub(1) as usize,
+    };
+    let policies = buckets.iter().map(|bucket| bucket.policy).chain([status.default_redundancy]);
+    let stored = status.fault_tolerance.as_ref().map(|all| all.disks as usize);
+    policies.map(spare).chain(stored).fold(disks.saturating_sub(1), usize::min)
 }
 
 /// Whether the leader's figures rest on what the chunk servers have told it.
@@ -108,8 +174,15 @@ fn promise(layout: &DiskLayout) -> String {
     let text = match &layout.backup {
         Some(other) => format!(
             "The metadata is on {disks}, and is backed up to {} every {minutes} minutes.\nIf {disks} dies, the service stops \
-             until you restore that backup, and what was written after it is lost.\nWhile either disk is dead, buckets with two copies take no puts.",
-            backup_dir(other).display()
+             until you restore that backup, and what was written after it is lost.\n{}",
+            backup_dir(other).display(),
+            match layout.is_apart {
+                true => format!(
+                    "If {disks} and {} both die, all files are lost, unless you have a backup elsewhere.",
+                    other.display()
+                ),
+                false => "While either disk is dead, buckets with two copies take no puts.".to_owned(),
+            }
         ),
         None if layout.members.len() == 1 => {
             format!(
@@ -124,5 +197,44 @@ fn promise(layout: &DiskLayout) -> String {
     match layout.shares_device() {
         true => text + "\nBut these folders share a device, and die together with it.",
         false => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn policy(text: &str) -> Option<v1::Policy> {
+        let copies = || v1::Policy { target: text.parse().unwrap(), ..Default::default() };
+        Some(text.parse().map_or_else(|_| copies(), v1::Policy::coded))
+    }
+
+    /// Each letter is the device of a chunk server. `policies`: the default, and those of the buckets.
+    fn survived(devices: &str, policies: &str, stored: Option<u32>) -> usize {
+        let mut policies = policies.split(' ').map(policy);
+        let node = |device: char| v1::NodeInfo { device: device.into(), ..Default::default() };
+        let status = v1::ClusterStatusResponse {
+            nodes: devices.chars().map(node).collect(),
+            default_redundancy: policies.next().flatten(),
+            fault_tolerance: stored.map(|disks| v1::FaultTolerance { disks, ..Default::default() }),
+            ..Default::default()
+        };
+        let buckets: Vec<_> = policies.map(|policy| v1::Bucket { policy, ..Default::default() }).collect();
+        disks_chunks_survive(&status, &buckets)
+    }
+
+    #[test]
+    fn the_weakest_of_disks_policies_and_stored_chunks_counts() {
+        assert_eq!([survived("abc", "3", None), survived("abcdefg", "4+2 3", Some(2))], [2, 2]);
+        for (devices, policies, stored) in [
+            ("ab", "3", None),
+            ("abcdefg", "4+2 4+1", Some(2)),
+            ("abcdefg", "4+2 2", None),
+            ("abcdefg", "2 4+2", None),
+            ("abcdefg", "4+2 4+2", Some(1)),
+        ] {
+            assert_eq!(survived(devices, policies, stored), 1, "{devices} {policies} {stored:?}");
+        }
+        assert_eq!([survived("a", "1", None), survived("abca", "3", Some(2))], [0, 0]);
     }
 }

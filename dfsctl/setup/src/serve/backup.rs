@@ -1,8 +1,11 @@
 //! Backups of the metadata to another disk: every few minutes and at a stop while there is one member, else daily.
+//! Metadata that does not change gets only the daily one, so that the disks can sleep.
 //! A rotation of the master key is followed by one at once, so that the old key can be removed.
 //! The first run of each day also reads what earlier runs have written, because a file that has rotted would stay in every later backup.
 //!
 //! Each is a run of `dfsctl cluster backup`, so its memory is returned, and the cluster reports one that fails or is late.
+
+mod beside_ssd;
 
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
@@ -12,7 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use dfs_client::Client;
+use dfs_client::{Client, v1};
+use dfs_transfer::backup::{Backup, BackupFolder};
 use dfs_types::ids::hex;
 use server_kit::pinned_dir;
 use tokio::process::Command;
@@ -27,6 +31,7 @@ use super::processes::MEMBER_RESERVE_BYTES;
 use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
 
 const DAILY: Duration = Duration::from_secs(86_400);
+const FREQUENT: Duration = Duration::from_millis(BACKUP_PERIOD_MS);
 
 /// After a failure.
 const RETRY: Duration = Duration::from_secs(60);
@@ -43,7 +48,13 @@ pub(super) struct BackupRun {
     verifies: bool,
     /// Such a run must not replace a backup of another history, and the end of the recovery allows that.
     was_in_recovery: bool,
+    /// The cluster's last change before this run. 0: unknown.
+    last_change: u64,
+    /// After which the cluster was told to expect the next run.
+    period: Duration,
     target: u32,
+    /// The run before this one has failed.
+    is_retry: bool,
     has_failed: Arc<AtomicBool>,
     task: JoinHandle<()>,
 }
@@ -52,23 +63,30 @@ impl Instance {
     /// The target's number, and the period.
     pub fn backup_plan(&self) -> Option<(u32, Duration)> {
         let members = self.manifest.own_members().count() + self.manifest.remote_members().count();
-        let in_use = self
-            .disks
-            .iter()
-            .filter(|(number, disk)| disk.is_writable && !self.manifest.disks[*number].removed);
+        let in_use = self.present_data_disks().filter(|(_, disk)| disk.is_writable);
         if members >= MEMBERS {
-            let has_backup = |(_, disk): &(&u32, &Disk)| backup_dir(&disk.path).exists();
-            return in_use.max_by_key(has_backup).map(|(number, _)| (*number, DAILY));
+            let has_backup = |(_, disk): &(u32, &Disk)| backup_dir(&disk.path).exists();
+            return in_use.max_by_key(has_backup).map(|(number, _)| (number, DAILY));
+        }
+        if self.manifest.metadata_disks().next().is_some() {
+            return self.target_beside_metadata_disk().map(|number| (number, FREQUENT));
         }
         let layout = self.layout();
         let chosen = in_use
             .filter(|(_, disk)| layout.members.iter().chain(&layout.backup).any(|path| *path == disk.path));
-        let mut others = chosen
-            .filter(|(number, _)| members > 1 || self.manifest.disks[*number].active_member().is_none());
-        others.next_back().map(|(number, _)| (*number, Duration::from_millis(BACKUP_PERIOD_MS)))
+        let others =
+            chosen.filter(|(number, _)| members > 1 || self.manifest.disks[number].active_member().is_none());
+        others.last().map(|(number, _)| (number, FREQUENT))
+    }
+
+    /// If it is whole, and of this cluster.
+    pub fn backup_on(&self, disk: u32) -> Option<Backup> {
+        let (_, backup) = BackupFolder::whole(&backup_dir(&self.disks.get(&disk)?.path)).ok()?;
+        (backup.cluster_id == self.manifest.cluster_id).then_some(backup)
     }
 
     pub async fn back_up_if_due(&mut self, client: Option<&Client>) {
+        self.give_up_bad_target(client.is_some());
         let Some((number, period)) = self.backup_plan() else { return };
         let needed = needed_keys(&backup_dir(&self.disks[&number].path)).unwrap_or_default();
         let needs_other_than = |current: &String| needed.iter().any(|id| id != current);
@@ -80,14 +98,18 @@ impl Instance {
             }
             _ => false,
         };
-        let is_in_recovery = async || match client {
-            Some(client) => client.status().await.map_or(true, |status| status.recovery.is_some()),
-            None => true,
+        let status = match client {
+            Some(client) => client.status().await.ok(),
+            None => None,
         };
         let awaits_end = |last: &BackupRun| last.was_in_recovery && last.has_failed.load(Ordering::Relaxed);
-        let may_succeed = self.backup.as_ref().is_some_and(awaits_end) && !is_in_recovery().await;
+        let may_succeed = self.backup.as_ref().is_some_and(awaits_end) && !is_in_recovery(status.as_ref());
         let retry = if may_succeed { Duration::ZERO } else { RETRY };
-        let interval = if needs_old_key { Duration::ZERO } else { period };
+        // One more run tells the cluster that the next may take a day.
+        let current = self.current_backup(number, status.as_ref());
+        let interval =
+            if needs_old_key { Duration::ZERO } else { current.map_or(period, |last| last.period) };
+        let period = if current.is_some() { DAILY } else { period };
         let is_due = |last: &BackupRun| {
             let wait = if last.has_failed.load(Ordering::Relaxed) { retry } else { interval };
             let has_new_target = last.target != number || !backup_dir(&self.disks[&number].path).exists();
@@ -101,9 +123,21 @@ impl Instance {
                 Some(last) => last.verify_due,
                 None => Instant::now(),
             };
-            let was_in_recovery = is_in_recovery().await;
-            self.begin_backup(number, period, verify_due, was_in_recovery);
+            if self.backup.as_ref().is_some_and(|last| last.target != number) {
+                let dir = backup_dir(&self.disks[&number].path);
+                self.output.note(format!("the metadata is backed up to {} from now on", dir.display()));
+            }
+            self.begin_backup(number, period, verify_due, status.as_ref());
         }
+    }
+
+    /// The last run, if the only member has not changed since, and the backup is still whole.
+    fn current_backup(&self, target: u32, status: Option<&v1::ClusterStatusResponse>) -> Option<&BackupRun> {
+        let (last, status) = (self.backup.as_ref()?, status?);
+        let is_unchanged = last.last_change != 0 && last.last_change == status.last_change_position;
+        let has_succeeded = last.target == target && !last.has_failed.load(Ordering::Relaxed);
+        (is_unchanged && has_succeeded && status.members.len() == 1 && self.backup_on(target).is_some())
+            .then_some(last)
     }
 
     /// So that nothing is lost with a disk that dies while the server is stopped. The caller sets the time limit.
@@ -118,13 +152,19 @@ impl Instance {
             }
             let _ = task.await;
         }
-        self.begin_backup(number, period, Instant::now() + DAILY, false);
+        self.begin_backup(number, period, Instant::now() + DAILY, None);
         if let Some(last) = self.backup.take() {
             let _ = last.task.await;
         }
     }
 
-    fn begin_backup(&mut self, number: u32, period: Duration, verify_due: Instant, was_in_recovery: bool) {
+    fn begin_backup(
+        &mut self,
+        number: u32,
+        period: Duration,
+        verify_due: Instant,
+        status: Option<&v1::ClusterStatusResponse>,
+    ) {
         let began = Instant::now();
         let verifies = verify_due <= began;
         let (disk, output) = (&self.disks[&number], self.output);
@@ -162,16 +202,25 @@ impl Instance {
             }
         });
         let verify_due = if verifies { began + DAILY } else { verify_due };
+        let is_retry = self.backup.as_ref().is_some_and(|last| last.has_failed.load(Ordering::Relaxed));
         self.backup = Some(BackupRun {
+            is_retry,
             began,
             verify_due,
             verifies,
-            was_in_recovery,
+            was_in_recovery: is_in_recovery(status),
+            last_change: status.map_or(0, |status| status.last_change_position),
+            period,
             target: number,
             has_failed,
             task,
         });
     }
+}
+
+/// Also if that is not known.
+fn is_in_recovery(status: Option<&v1::ClusterStatusResponse>) -> bool {
+    status.is_none_or(|status| status.recovery.is_some())
 }
 
 /// Whether a copy of this member's state fits on its own disk, and leaves its reserve. A member that runs out of space in a

@@ -135,7 +135,7 @@ impl ServedDisks {
         }
         for (number, record) in self.in_use() {
             if self.masters_on(record).is_none_or(|masters| masters.with_id(&key.key_id).is_none()) {
-                let (name, path) = (self.manifest.node_name(*number), record.path.display());
+                let (name, path) = (self.manifest.server_on(*number), record.path.display());
                 let message = format!(
                     "the disk of {name} at {path} lacks generation {} of the master key",
                     key.generation

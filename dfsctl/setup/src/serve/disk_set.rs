@@ -5,7 +5,7 @@ use std::path::Path;
 use super::disk::{self, Contents, Disk};
 use super::files::make_folder;
 use super::instance::Instance;
-use super::manifest::{DiskRecord, Label, MemberState};
+use super::manifest::{DiskRecord, Label, MemberState, is_metadata_disk};
 use crate::CliError;
 use crate::dev::conflict;
 use crate::machine::adoption;
@@ -35,13 +35,15 @@ impl Instance {
             }
             // It may only have lost its label.
             Contents::Unusable(_) => {
-                adoption::node_in(path, Some(self.kit.cluster)).ok().flatten().and_then(|node| {
-                    self.manifest
-                        .disks
-                        .keys()
-                        .copied()
-                        .find(|number| self.manifest.node_name(*number) == node.as_str())
-                })
+                let by_node =
+                    adoption::node_in(path, Some(self.kit.cluster)).ok().flatten().and_then(|node| {
+                        self.manifest
+                            .disks
+                            .keys()
+                            .copied()
+                            .find(|number| self.manifest.node_name(*number) == node.as_str())
+                    });
+                by_node.or_else(|| self.metadata_disk_by_key(path))
             }
             Contents::Empty | Contents::NoFolder => None,
         };
@@ -74,9 +76,17 @@ impl Instance {
             let file = disk.file(disk::LABEL);
             self.output.warning(format!("{} is damaged ({error}): an intact copy stands in", file.display()));
         }
+        if is_metadata_disk(number) && !self.manifest.disks.contains_key(&number) {
+            self.manifest.single_member =
+                self.manifest.metadata_disks().next().is_none() && self.manifest.own_members().count() <= 1;
+        }
         let record = self.manifest.disks.entry(number).or_default();
         (record.path, record.mount_depth) = (disk.path.clone(), disk::mount_depth(&disk.path));
         self.disks.insert(number, disk);
+    }
+
+    pub fn present_data_disks(&self) -> impl Iterator<Item = (u32, &Disk)> {
+        self.manifest.data_disks().filter_map(|(number, _)| Some((number, self.disks.get(&number)?)))
     }
 
     pub fn missing_disks(&self) -> impl Iterator<Item = (u32, &DiskRecord)> {
@@ -103,11 +113,19 @@ impl Instance {
                     format!("{shown} has newer settings than the other disks, which went back in time");
                 return Err(conflict(message).with_hint("restart `dfsctl serve`"));
             }
+            self.must_keep_kind(path, number)?;
             self.attach(number, self.lock_as(path, Some(number)).await?);
             self.output.note(format!("{shown} is back"));
             return Ok(());
         }
         let former = self.manifest.disks.iter().rev().find(|(_, record)| record.path == path);
+        let replaced = self.missing_disks().find(|(_, record)| record.path == path).map(|(number, _)| number);
+        let is_for_metadata = self.is_named_for_metadata(path);
+        match replaced {
+            Some(number) => self.must_keep_kind(path, number)?,
+            None if is_for_metadata => self.must_have_use_for(path)?,
+            None => {}
+        }
         match (contents, former) {
             (Contents::Unusable(error), _) => return Err(error),
             (Contents::NoFolder, None) if self.missing_disks().next().is_none() => make_folder(path, 0o755)?,
@@ -125,17 +143,18 @@ impl Instance {
                 .with_hint(format!("hand the folder over with `chown {user}`, or run this as its owner"))
         })?;
         let disk = locked?;
-        let replaced = self.missing_disks().find(|(_, record)| record.path == path).map(|(number, _)| number);
-        let number = replaced.unwrap_or_else(|| self.manifest.disks.keys().last().map_or(1, |last| last + 1));
+        let number = replaced.unwrap_or_else(|| self.manifest.next_number(is_for_metadata));
         if let Some(record) = self.manifest.disks.get_mut(&number) {
-            let holds_only_member = record.active_member().is_some() && self.manifest.members.len() == 1;
-            if holds_only_member {
+            // After `dfsctl cluster recover`, the members of the lost disks are no longer listed.
+            let is_listed =
+                record.active_member().is_some_and(|member| self.manifest.members.contains_key(&member.name));
+            if is_listed && self.manifest.members.len() == 1 {
                 return Err(self.metadata_is_missing());
             }
             record.member.take_if(|member| member.state == MemberState::Removed);
             self.output.note(format!(
                 "{shown} is empty: it replaces the disk of {}",
-                self.manifest.node_name(number)
+                self.manifest.server_on(number)
             ));
         }
         self.attach(number, disk);
@@ -162,10 +181,14 @@ impl Instance {
 
     pub fn report_missing_disks(&mut self) {
         for (number, record) in self.manifest.disks.clone() {
-            let (name, path) = (self.manifest.node_name(number), record.path.display());
+            let (name, path) = (self.manifest.server_on(number), record.path.display());
+            let option = if is_metadata_disk(number) { " with --metadata-disk" } else { "" };
             let state = match (record.removed, self.disks.contains_key(&number)) {
+                (false, false) if self.manifest.lone_metadata_disk() == Some(&record) => {
+                    Err(self.metadata_is_missing())
+                }
                 (false, false) => Err(conflict(format!("the disk of {name} is missing; it was at {path}")).with_hint(format!(
-                    "mount it or an empty one there, and name that folder. `dfsctl machine remove {name}` goes on without it"
+                    "mount it or an empty one there, and name that folder{option}. `dfsctl machine remove {name}` goes on without it"
                 ))),
                 (true, true) if record.has_left() => {
                     Err(conflict(format!("{name} was removed from the cluster: leave {path} out")))

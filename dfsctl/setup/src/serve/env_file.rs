@@ -5,6 +5,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
+use super::metadata_disks;
 use crate::{CliError, Output, text_file};
 
 /// The unit's variable with the folders.
@@ -43,8 +44,8 @@ fn normalize(text: &str) -> Result<Zeroizing<String>, usize> {
         let value = value.trim_start();
         quote =
             value.chars().next().filter(|first| "\"'".contains(*first) && !is_closed(&value[1..], *first));
-        if name == DISKS && line.contains('=') {
-            has_disks = true;
+        if [DISKS, metadata_disks::VARIABLE].contains(&name) && line.contains('=') {
+            has_disks |= name == DISKS;
             // Only here, because a password may have " #".
             line = [" #", "\t#"].iter().fold(line, |line, mark| line.split(mark).next().unwrap_or(line));
         } else if is_like_disks(if name == "Environment" { value } else { name }) {
@@ -85,6 +86,7 @@ mod tests {
             );
         };
         check("# disks\n export\tDISKS=/a /b # new\nexport P=a #b", Ok("DISKS=/a /b\nP=a #b"));
+        check("DFS_SERVE_METADATA_DISKS=/ssd # fast", Ok("DFS_SERVE_METADATA_DISKS=/ssd"));
         for kept in [
             "C='a\nexport B=1\n#'",
             "C=\"a\\\"\nexport B=1\"",

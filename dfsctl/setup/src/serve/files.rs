@@ -8,7 +8,7 @@ use std::path::Path;
 use super::disk::{Disk, LABEL};
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY, key_command};
-use super::manifest::{FORMAT, Label, Phase};
+use super::manifest::{Label, Phase};
 use crate::http_environment::HttpEnvironment;
 use crate::pki::kit_client;
 use crate::{CliError, private_file};
@@ -76,7 +76,7 @@ impl Instance {
             return Err(CliError::failed(format!("the disk at {} has gone", disk.path.display())));
         }
         let manifest = &self.manifest;
-        disk.write_label(&Label { format: FORMAT, disk: number, manifest: manifest.clone() })?;
+        disk.write_label(&Label::new(number, manifest.clone()))?;
         if manifest.kit.is_none() && self.may_get_kit(number, disk) {
             for generation in self.kit.write(&disk.pinned(kit::FOLDER))? {
                 self.output.warning(format!(

@@ -7,7 +7,9 @@ use std::path::Path;
 
 use dfs_client::Client;
 use serde_json::json;
+use tokio::time::timeout;
 
+use super::default_code;
 use super::disk::is_volatile;
 use super::instance::Instance;
 use super::kit::{self, MASTER_KEY};
@@ -31,6 +33,12 @@ impl Instance {
         let protection =
             self.assess_protection(client).await.unwrap_or_else(|| protection::UNKNOWN.to_owned());
         self.warnings.insert(PROTECTION.to_owned(), protection.clone());
+        let status = timeout(protection::CALL_LIMIT, client.status())
+            .await
+            .ok()
+            .and_then(Result::ok)
+            .unwrap_or_default();
+        let redundancy = timeout(protection::CALL_LIMIT, default_code::describe(client)).await.ok().flatten();
         let (home, endpoint) = (self.home()?, &self.endpoint);
         let (config, s3_env) = (home.file("dfsctl.toml"), home.file("s3.env"));
         let (ca, kit) = (endpoint.ca_of_ports(&home.file("ca.pem")), self.kit_dir(home));
@@ -62,7 +70,13 @@ impl Instance {
                 disk.path.display()
             ));
         }
+        self.warn_of_shared_metadata_disks();
+        lines.extend(redundancy);
+        lines.extend(cluster_health::storable::sentence(&status));
         lines.push(protection.clone());
+        if self.manifest.commits_wait_for_data_disk() {
+            lines.push("The metadata stays on three disks, so each write waits for a data disk. A second --metadata-disk ends that.".into());
+        }
         if self.manifest.host == LOOPBACK {
             lines.push("Other machines can join only if --host names an address of this one.".into());
         }
@@ -79,6 +93,8 @@ impl Instance {
             "s3_env": s3_env,
             "master_key": key_file,
             "protection": protection,
+            "default_code": status.default_redundancy.and_then(|policy| policy.erasure()).map(|code| code.to_string()),
+            "storable_bytes": status.health.and_then(|health| health.storable).map(|space| space.bytes),
         });
         if let Err(error) = notify_systemd() {
             self.output.warning(format!("systemd was not told that the server is ready: {error}"));
@@ -124,14 +140,22 @@ impl Instance {
         if let Some(text) = self.assess_protection(client).await
             && self.warnings.insert(PROTECTION.to_owned(), text.clone()).as_ref() != Some(&text)
         {
-            self.output.note(text);
+            if self.unprotected_metadata().is_some() {
+                self.output.warning(text)
+            } else {
+                self.output.note(text)
+            }
         }
     }
 
     /// What the death of a disk would cost. None if the cluster cannot tell now.
-    async fn assess_protection(&self, client: &Client) -> Option<String> {
-        if self.missing_disks().next().is_some() {
-            return Some("A disk is missing: the loss of another one may lose files.".into());
+    async fn assess_protection(&mut self, client: &Client) -> Option<String> {
+        let is_missing = self.missing_disks().next().is_some();
+        let missing =
+            is_missing.then(|| "A disk is missing: the loss of another one may lose files.".to_owned());
+        let dangers: Vec<_> = missing.into_iter().chain(self.unprotected_metadata()).collect();
+        if !dangers.is_empty() {
+            return Some(dangers.join(" "));
         }
         if self.manifest.has_peers {
             return Some("Other machines have joined: `dfsctl cluster status` says what may fail.".into());
@@ -144,7 +168,8 @@ impl Instance {
             );
         }
         let backup = self.backup_plan().filter(|_| members.len() == 1).map(|(number, _)| path(number));
-        protection::describe(&DiskLayout { members, backup }, client).await
+        let is_apart = self.manifest.lone_metadata_disk().is_some();
+        protection::describe(&DiskLayout { members, backup, is_apart }, client, &mut self.buckets).await
     }
 }
 

@@ -10,6 +10,7 @@ use dfs_transfer::backup::{Backup, BackupFolder};
 
 use super::instance::Instance;
 use super::manifest::{MemberRecord, MemberState, Phase};
+use super::metadata_disks;
 use super::network::LOOPBACK;
 use super::start::Poll;
 use crate::dev::conflict;
@@ -159,9 +160,13 @@ impl Instance {
         with_data.map(|disk| member_dir(&disk.path)).collect()
     }
 
-    /// Without options.
+    /// With all folders, and without other options.
     pub fn command(&self) -> String {
-        let folders: Vec<_> = self.paths.iter().map(|path| quoted(&path.to_string_lossy())).collect();
+        let word = |path: &PathBuf| match self.is_named_for_metadata(path) {
+            true => metadata_disks::option(path),
+            false => quoted(&path.to_string_lossy()),
+        };
+        let folders: Vec<_> = self.paths.iter().map(word).collect();
         format!("dfsctl serve {}", folders.join(" "))
     }
 

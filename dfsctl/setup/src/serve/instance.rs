@@ -1,6 +1,6 @@
 //! The state of one `serve`, and how it is read from the disks. A start that is refused has changed no file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use dfs_client::{Client, Config, v1};
@@ -17,6 +17,7 @@ use super::manifest::{Manifest, Phase};
 use super::processes::Process;
 use super::restore;
 use crate::dev::conflict;
+use crate::machine::protection::BucketCache;
 use crate::machine::restore::source::Source;
 use crate::{CliError, Output};
 
@@ -25,6 +26,8 @@ const DEFAULT_MACHINE: &str = "main";
 
 pub(super) struct Options<'a> {
     pub paths: Vec<PathBuf>,
+    /// Those of them that --metadata-disk names.
+    pub metadata_paths: Vec<PathBuf>,
     /// What --host says.
     pub offer: Option<v1::JoinOffer>,
     pub kit: Option<PathBuf>,
@@ -39,6 +42,7 @@ pub(super) struct Instance {
     pub kit: Kit,
     /// Those of the command line.
     pub paths: Vec<PathBuf>,
+    pub metadata_paths: Vec<PathBuf>,
     /// Those that are there now, by number.
     pub disks: BTreeMap<u32, Disk>,
     pub endpoint: Endpoint,
@@ -46,6 +50,11 @@ pub(super) struct Instance {
     /// By disk: waits until the cluster can give up its predecessor.
     pub replacements: BTreeMap<u32, JoinHandle<Result<(), CliError>>>,
     pub backup: Option<BackupRun>,
+    /// The data disks on which the backup of a metadata disk has failed.
+    pub failed_backup_disks: BTreeSet<u32>,
+    pub buckets: BucketCache,
+    /// The cluster's last change before it has listed the kit's API key, which is an audited call. 0: it must be asked.
+    pub kit_key_checked_at: u64,
     /// The cluster has listed its removed nodes since the kit or the disks last changed.
     pub knows_removals: bool,
     /// The gateway was started.
@@ -109,11 +118,15 @@ impl Instance {
             saved,
             kit,
             paths: options.paths.clone(),
+            metadata_paths: options.metadata_paths.clone(),
             disks: BTreeMap::new(),
             endpoint: options.endpoint.clone(),
             processes: BTreeMap::new(),
             replacements: BTreeMap::new(),
             backup: None,
+            failed_backup_disks: BTreeSet::new(),
+            buckets: BucketCache::default(),
+            kit_key_checked_at: 0,
             knows_removals: false,
             has_served: false,
             note: None,
@@ -135,6 +148,7 @@ impl Instance {
                 (None, ..) => others.push(path),
             }
         }
+        instance.must_agree_with_options()?;
         instance.prepare(&others, options).await?;
         if let Some(dir) = instance.manifest.kit.as_ref().filter(|_| is_new && options.restore.is_none()) {
             instance.kit.write(dir)?;
@@ -158,7 +172,7 @@ impl Instance {
         }
         self.report_missing_disks();
         match &options.restore {
-            Some(source) => self.place_restored_member(source.path),
+            Some(source) => self.place_restored_member(source.path)?,
             None => self.place_members(),
         }
         self.assign_ports()?;

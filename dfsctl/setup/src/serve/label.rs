@@ -42,19 +42,33 @@ mod tests {
     use super::*;
     use crate::serve::manifest::Manifest;
 
+    /// With a member on this disk.
+    fn label(disk: u32) -> String {
+        let mut manifest = Manifest { generation: 7, machine: "main".to_owned(), ..Manifest::default() };
+        manifest.add_member(disk);
+        encode(&Label::new(disk, manifest))
+    }
+
     #[test]
     fn no_flipped_bit_changes_what_is_read_or_passes_for_a_newer_release() {
-        let mut manifest = Manifest { generation: 7, machine: "main".to_owned(), ..Manifest::default() };
-        manifest.add_member(1);
-        let text = encode(&Label { format: FORMAT, disk: 1, manifest });
-        assert_eq!(encode(&decode::<Label>(text.as_bytes(), FORMAT).unwrap()), text);
-        for bit in 0..text.len() * 8 {
-            let mut bytes = text.clone().into_bytes();
-            bytes[bit / 8] ^= 1 << (bit % 8);
-            match decode::<Label>(&bytes, FORMAT) {
-                Ok(label) => assert_eq!(encode(&label), text, "bit {bit}"),
-                Err(error) => assert_ne!(error.kind(), ErrorKind::Unsupported, "bit {bit}"),
+        for text in [label(1), label(1001)] {
+            assert_eq!(encode(&decode::<Label>(text.as_bytes(), FORMAT).unwrap()), text);
+            for bit in 0..text.len() * 8 {
+                let mut bytes = text.clone().into_bytes();
+                bytes[bit / 8] ^= 1 << (bit % 8);
+                match decode::<Label>(&bytes, FORMAT) {
+                    Ok(label) => assert_eq!(encode(&label), text, "bit {bit}"),
+                    Err(error) => assert_ne!(error.kind(), ErrorKind::Unsupported, "bit {bit}"),
+                }
             }
         }
+    }
+
+    #[test]
+    fn only_a_metadata_disk_makes_a_label_too_new_for_older_releases() {
+        let read =
+            |disk: u32| decode::<Label>(label(disk).as_bytes(), 1).map(drop).map_err(|error| error.kind());
+        assert_eq!((read(1), read(1001)), (Ok(()), Err(ErrorKind::Unsupported)));
+        assert!(!label(1).contains("single_member"));
     }
 }

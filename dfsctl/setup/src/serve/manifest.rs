@@ -7,7 +7,16 @@ use dfs_client::v1::ServerRole;
 use dfs_proto::join::address;
 use serde::{Deserialize, Serialize};
 
-pub(super) const FORMAT: u32 = 1;
+/// The newest. It is written only for a server that has had a metadata disk, which older releases would give a chunk server.
+pub(super) const FORMAT: u32 = 2;
+const FORMAT_OF_DATA_DISKS: u32 = 1;
+/// Metadata disks are numbered from here, so that the names of chunk servers have no gaps.
+const FIRST_METADATA_DISK: u32 = 1001;
+
+/// Whether it has a member and no chunk server.
+pub(super) fn is_metadata_disk(number: u32) -> bool {
+    number >= FIRST_METADATA_DISK
+}
 
 /// The file on one disk.
 #[derive(Serialize, Deserialize)]
@@ -37,6 +46,9 @@ pub(super) struct Manifest {
     /// None: on each disk.
     pub kit: Option<PathBuf>,
     pub disks: BTreeMap<u32, DiskRecord>,
+    /// While there is one metadata disk, data disks get no members beside it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub single_member: bool,
     /// Names and addresses, as the cluster listed them last.
     pub members: BTreeMap<String, String>,
     /// Whether other machines have joined.
@@ -75,9 +87,9 @@ pub(super) struct DiskRecord {
     pub path: PathBuf,
     /// See [`super::disk::mount_depth`].
     pub mount_depth: usize,
-    /// 0 until one is chosen.
+    /// Of its chunk server: 0 until one is chosen.
     pub port: u16,
-    /// The cluster has removed its node.
+    /// The cluster has removed its node, or the member of a metadata disk.
     pub removed: bool,
     pub member: Option<MemberRecord>,
 }
@@ -113,6 +125,13 @@ pub(super) struct LocalServer {
     pub port: u16,
 }
 
+impl Label {
+    pub fn new(disk: u32, manifest: Manifest) -> Self {
+        let format = if manifest.has_had_metadata_disk() { FORMAT } else { FORMAT_OF_DATA_DISKS };
+        Self { format, disk, manifest }
+    }
+}
+
 impl DiskRecord {
     pub fn active_member(&self) -> Option<&MemberRecord> {
         self.member.as_ref().filter(|member| member.state != MemberState::Removed)
@@ -129,12 +148,42 @@ impl Manifest {
         format!("{}-disk{disk}", self.machine)
     }
 
+    /// The server by whose name an operator removes this disk.
+    pub fn server_on(&self, disk: u32) -> String {
+        let member = self.disks.get(&disk).and_then(|record| record.member.as_ref());
+        match (is_metadata_disk(disk), member) {
+            (true, Some(member)) => member.name.clone(),
+            (true, None) => format!("{}-meta", self.node_name(disk)),
+            (false, _) => self.node_name(disk),
+        }
+    }
+
+    pub fn first_member_name(&self) -> String {
+        format!("{}-meta", self.machine)
+    }
+
     pub fn gateway_name(&self) -> String {
         format!("{}-gateway", self.machine)
     }
 
     pub fn address(&self, port: u16) -> String {
         address(&self.host, port.into())
+    }
+
+    pub fn has_had_metadata_disk(&self) -> bool {
+        self.disks.keys().any(|number| is_metadata_disk(*number))
+    }
+
+    /// Those that have a chunk server, also if they are missing.
+    pub fn data_disks(&self) -> impl Iterator<Item = (u32, &DiskRecord)> {
+        let all = self.disks.range(..FIRST_METADATA_DISK).map(|(number, record)| (*number, record));
+        all.filter(|(_, record)| !record.removed)
+    }
+
+    /// For a new disk.
+    pub fn next_number(&self, is_for_metadata: bool) -> u32 {
+        let mut same_kind = self.disks.keys().filter(|number| is_metadata_disk(**number) == is_for_metadata);
+        same_kind.next_back().map_or(if is_for_metadata { FIRST_METADATA_DISK } else { 1 }, |last| last + 1)
     }
 
     /// Whether nothing is written to this disk. If all have left, the gateway still needs its files on them.
@@ -161,15 +210,15 @@ impl Manifest {
         for (number, member) in self.own_members() {
             all.push(server(member.name.clone(), ServerRole::Metadata, Some(number), member.port));
         }
-        for (number, disk) in self.disks.iter().filter(|(_, disk)| !disk.removed) {
-            all.push(server(self.node_name(*number), ServerRole::Chunk, Some(*number), disk.port));
+        for (number, disk) in self.data_disks() {
+            all.push(server(self.node_name(number), ServerRole::Chunk, Some(number), disk.port));
         }
         all
     }
 
     /// The first one is `M-meta`, which stays when the cluster grows. The others are named after their disks.
     pub fn add_member(&mut self, disk: u32) {
-        let first = format!("{}-meta", self.machine);
+        let first = self.first_member_name();
         let is_taken = self.disks.values().flat_map(|disk| &disk.member).any(|member| member.name == first);
         let name = if is_taken { format!("{}-meta", self.node_name(disk)) } else { first };
         self.disks.entry(disk).or_default().member =

@@ -1,6 +1,7 @@
 //! Keeps the cluster and the manifest in step: adds this machine's members, hands a node over to its new disk, and notes what
 //! the cluster has removed.
 
+mod beside_ssd;
 mod moves;
 
 use cluster_health::machines::machine_of;
@@ -17,7 +18,7 @@ use crate::machine::disk_layout::{DiskLayout, MEMBERS, member_dir};
 use crate::node::redundancy::must_be_redundant;
 
 impl Instance {
-    /// By devices. Folders that all seem to share one count as disks: a virtual machine or Docker Desktop can hide its host's.
+    /// For a server without metadata disks, by devices. Folders that all seem to share one count as disks: a virtual machine or Docker Desktop can hide its host's.
     pub fn layout(&self) -> DiskLayout {
         let in_use = self.disks.iter().filter(|(number, _)| !self.manifest.disks[*number].removed);
         let mut in_use: Vec<_> = in_use.collect();
@@ -25,21 +26,23 @@ impl Instance {
         let paths: Vec<_> = in_use.into_iter().map(|(_, disk)| disk.path.clone()).collect();
         match DiskLayout::of(&paths) {
             layout if layout.members.len() > 1 || layout.backup.is_some() => layout,
-            _ if paths.len() >= MEMBERS => DiskLayout { members: paths[..MEMBERS].to_vec(), backup: None },
+            _ if paths.len() >= MEMBERS => {
+                DiskLayout { members: paths[..MEMBERS].to_vec(), ..DiskLayout::default() }
+            }
             layout => DiskLayout { backup: paths.get(1).cloned(), ..layout },
         }
     }
 
     /// Once other machines have members, the operator places them.
     pub fn place_members(&mut self) {
-        if self.manifest.remote_members().next().is_some() {
+        if self.manifest.remote_members().next().is_some() || self.place_beside_metadata_disks() {
             return;
         }
         let wanted = self.layout().members;
-        // A member that an operator has removed stays out, unless only one is left.
-        let is_single = self.manifest.own_members().count() == 1;
+        // A member that an operator has removed stays out, unless only one is left. One that made way for a metadata disk returns.
+        let may_return = self.manifest.own_members().count() == 1 || self.manifest.has_had_metadata_disk();
         let is_free =
-            |record: &DiskRecord| record.member.is_none() || (is_single && record.active_member().is_none());
+            |record: &DiskRecord| record.member.is_none() || (may_return && record.active_member().is_none());
         for path in &wanted {
             let number = self.disks.iter().find(|(_, disk)| disk.path == *path).map(|(number, _)| *number);
             if let Some(number) = number.filter(|number| is_free(&self.manifest.disks[number]))
@@ -132,7 +135,7 @@ impl Instance {
             listed.iter().map(|member| (member.name.clone(), member.address.clone())).collect();
         let own: Vec<_> =
             self.manifest.own_members().map(|(number, member)| (number, member.clone())).collect();
-        let mut outcome = Ok(true);
+        let (mut outcome, had_on_data_disks) = (Ok(true), self.members_on_data_disks());
         for (number, mut member) in own {
             let (name, address) = (&member.name, self.manifest.address(member.port));
             let entries: Vec<_> = listed.iter().filter(|entry| entry.name == *name).collect();
@@ -166,6 +169,7 @@ impl Instance {
             }
             self.manifest.disks.entry(number).or_default().member = Some(member);
         }
+        self.follow_metadata_disks(&listed, had_on_data_disks);
         Ok(outcome? && self.move_members(client).await?)
     }
 
@@ -179,8 +183,9 @@ impl Instance {
         self.manifest.has_peers =
             nodes.iter().any(is_remote) || self.manifest.remote_members().next().is_some();
         let mut are_up = true;
-        for (number, record) in self.manifest.disks.clone().into_iter().filter(|(_, record)| !record.removed)
-        {
+        let records: Vec<_> =
+            self.manifest.data_disks().map(|(number, record)| (number, record.clone())).collect();
+        for (number, record) in records {
             let name = self.manifest.node_name(number);
             let node = match nodes.iter().find(|node| node.node_id == name && !node.incarnation.is_empty()) {
                 Some(node) => node.clone(),

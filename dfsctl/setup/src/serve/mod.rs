@@ -4,7 +4,7 @@
 //! No disk is special, and nothing that counts lies outside them. Each has:
 //!
 //! ```text
-//! DIR/                    the data directory of its chunk server
+//! DIR/                    the data directory of its chunk server, unless it is a metadata disk
 //!   metadata/
 //!     serve.json          the manifest: all disks, ports and servers' keys; the highest generation counts
 //!     serve.json.copy     stands in if that is damaged
@@ -17,6 +17,7 @@ mod backup;
 mod backup_keys;
 mod certificate;
 mod credentials;
+mod default_code;
 mod disk;
 mod disk_set;
 mod endpoint;
@@ -32,6 +33,7 @@ mod kit;
 mod label;
 mod manifest;
 mod membership;
+mod metadata_disks;
 mod minio_variables;
 mod network;
 mod processes;
@@ -67,20 +69,25 @@ const EXAMPLES: &str = "\
 Examples:
   dfsctl serve data
   dfsctl serve /mnt/a /mnt/b /mnt/c --host nas.example --kit /etc/dfs-kit
+  dfsctl serve /mnt/a /mnt/b /mnt/c --metadata-disk /ssd1/dfs --metadata-disk /ssd2/dfs
   dfsctl serve --check
   dfsctl serve /mnt/a /mnt/b --restore /mnt/b/metadata/backup
   dfsctl serve /mnt/new --restore s3://backups/dfs --s3-credentials offsite.env --kit /etc/dfs-kit";
 
 /// Run a storage server on this machine, with S3 and the web console
 ///
-/// It stays in the foreground, restarts a server that dies, and stops at Ctrl-C or SIGTERM. With three or more disks any one
-/// may die. Give the folders in any order, and more of them later.
+/// It stays in the foreground, restarts a server that dies, and stops at Ctrl-C or SIGTERM. It says what the death of a disk
+/// would cost. Give the folders in any order, and more of them later.
 #[derive(clap::Args, Debug)]
 #[command(after_help = format!("{}\n\n{KEY_COMMAND_HELP}\n\n{EXAMPLES}", variables::HELP))]
 pub struct ServeArgs {
     /// One folder for each disk: empty, or used by this command before
     #[arg(value_name = "DIR", required_unless_present_any = ["check", "normalize_env"])]
     dirs: Vec<PathBuf>,
+    /// A folder on an SSD, for metadata and no chunks. Repeat it for up to three, and at every start. If a single one dies, up
+    /// to 5 minutes of writes are lost [env: DFS_SERVE_METADATA_DISKS]
+    #[arg(long, value_name = "DIR")]
+    metadata_disk: Vec<PathBuf>,
     /// How clients and other machines reach this one. Machines can join only with it [env: DFS_SERVE_HOST]
     #[arg(long, value_name = "[NAME=]HOST")]
     host: Option<String>,
@@ -109,7 +116,7 @@ pub async fn run(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         return env_file::print_normalized(file, context.output);
     }
     if args.check {
-        return health::check(&args.dirs, context).await;
+        return health::check(&[args.dirs, args.metadata_disk].concat(), context).await;
     }
     switch_words::refuse_values_as_folders(&std::env::args_os().collect::<Vec<_>>(), &args.dirs)?;
     serve(args, context).await.map_err(with_named_paths)
@@ -127,9 +134,13 @@ async fn serve(args: ServeArgs, context: &Context) -> Result<(), CliError> {
 
     let host = args.host.or_else(|| variable("DFS_SERVE_HOST"));
     let offer = host.map(|host| OfferArgs::default().offer(&host, &[], 0)).transpose()?;
+    let for_metadata = metadata_disks::named(args.metadata_disk, variable(metadata_disks::VARIABLE));
+    let data_folders = disk::distinct_paths(&args.dirs)?.len();
+    let paths = disk::distinct_paths(&[args.dirs, for_metadata].concat())?;
     let options = instance::Options {
         endpoint: args.endpoint.resolve(offer.as_ref().map(|offer| offer.host.as_str()))?,
-        paths: disk::distinct_paths(&args.dirs)?,
+        metadata_paths: paths[data_folders..].to_vec(),
+        paths,
         kit: args.kit.or_else(|| variable("DFS_SERVE_KIT").map(PathBuf::from)),
         restore: source,
         offer,

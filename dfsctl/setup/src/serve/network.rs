@@ -10,6 +10,7 @@ use tokio::net::lookup_host;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::instance::Instance;
+use super::manifest::is_metadata_disk;
 use crate::CliError;
 use crate::dev::{conflict, ports};
 
@@ -114,9 +115,10 @@ impl Instance {
     /// They follow the default ports. A server with other ports may be one of several, and gets a random range.
     pub fn assign_ports(&mut self) -> Result<(), CliError> {
         let mut taken: BTreeSet<u16> = self.public_ports().iter().map(|(port, _)| *port).collect();
-        let records = self.manifest.disks.values_mut();
-        let all = records
-            .flat_map(|disk| disk.member.iter_mut().map(|member| &mut member.port).chain([&mut disk.port]));
+        let all = self.manifest.disks.iter_mut().flat_map(|(number, disk)| {
+            let of_node = (!is_metadata_disk(*number)).then_some(&mut disk.port);
+            disk.member.iter_mut().map(|member| &mut member.port).chain(of_node)
+        });
         let (lacking, assigned): (Vec<_>, Vec<_>) = all.partition(|port| **port == 0);
         let start = match assigned.first() {
             Some(port) => **port,

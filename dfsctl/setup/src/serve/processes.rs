@@ -18,7 +18,7 @@ use super::instance::Instance;
 use super::kit::{MASTER_KEY, key_command};
 use super::manifest::{LocalServer, Phase};
 use super::network::LOOPBACK;
-use super::{minio_variables, variable, variables};
+use super::{metadata_disks, minio_variables, variable, variables};
 use crate::CliError;
 use crate::dev::restart::{Invocation, Supervised};
 use crate::dev::spawn::{TRANSFER_MEMORY_VARIABLE, find_program};
@@ -37,10 +37,11 @@ const LAST_BACKUP_MINIMUM: Duration = Duration::from_secs(3);
 const DEFAULTS: [(&str, &str); 3] =
     [("DFS_LOG_LEVEL", "warn"), ("DFS_LOG_FORMAT", "plain"), (server_kit::supervisor::VARIABLE, "serve")];
 /// What is meant for `serve`, what would found a cluster, and what servers cannot share.
-const WITHHELD: [&str; 6] = [
+const WITHHELD: [&str; 7] = [
     "NOTIFY_SOCKET",
     "DFS_SERVE_HOST",
     "DFS_SERVE_KIT",
+    metadata_disks::VARIABLE,
     "DFS_INITIAL_MEMBERS",
     "DFS_METRICS_LISTEN",
     "DFS_CONFIG",
@@ -187,13 +188,16 @@ impl Instance {
                 if size / 50 > MEMBER_RESERVE_BYTES && variable("DFS_RESERVE_BYTES").is_none() {
                     add("reserve-bytes", MEMBER_RESERVE_BYTES.to_string().into());
                 }
+                if server.disk.is_some_and(|number| self.manifest.avoids_leading(number)) {
+                    add("avoid-leading", "true".into());
+                }
                 let key = match self.manifest.phase {
                     Phase::Founding => Some("admin.key"),
                     Phase::Restoring { .. } => Some("servers/founding.key"),
                     Phase::Running | Phase::Refilling { .. } => None,
                 };
                 // One member founds the cluster, which needs no election. The others are added like later ones.
-                if let Some(key) = key.filter(|_| *name == format!("{}-meta", self.manifest.machine)) {
+                if let Some(key) = key.filter(|_| *name == self.manifest.first_member_name()) {
                     add("admin-key-file", disk.file(key).into());
                     add("initial-members", format!("{name}={}", self.manifest.address(*port)).into());
                     // Members on other machines, which the manifest may not know, get the time to call.

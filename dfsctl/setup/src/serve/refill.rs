@@ -56,7 +56,7 @@ impl Instance {
             self.disks.contains_key(number) || self.disks.values().all(|disk| disk.path != record.path)
         });
         for number in 1.. {
-            let after_last = self.manifest.disks.keys().last().map_or(1, |last| last + 1);
+            let after_last = self.manifest.next_number(false);
             let removed = match client.node(&self.manifest.node_name(number)).await {
                 Ok(node) => node.state() == v1::NodeState::Removed,
                 Err(error) if error.code != ErrorCode::NodeNotFound => return Err(error.into()),

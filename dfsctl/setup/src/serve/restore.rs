@@ -11,7 +11,7 @@ use serde_json::json;
 use super::disk::Disk;
 use super::instance::Instance;
 use super::kit::{Kit, key_command};
-use super::manifest::{Manifest, MemberState, Phase};
+use super::manifest::{Manifest, MemberState, Phase, is_metadata_disk};
 use super::network::LOOPBACK;
 use crate::cluster::content_report::{integrity, report_chunks};
 use crate::cluster::revived_access;
@@ -63,13 +63,24 @@ impl Instance {
             }
             None => "`--restore BACKUP`".to_owned(),
         };
+        let target = match self.manifest.metadata_disks().next() {
+            Some(_) => {
+                ". A metadata disk is named with --metadata-disk. The restore goes onto an empty one that you name, or else \
+                        onto a data disk"
+            }
+            None => "",
+        };
         conflict(format!("the metadata is missing; it was on {}", places.collect::<Vec<_>>().join(", "))).with_hint(format!(
-            "mount that disk and name it. Only if it is lost for good, give the command once with {way_back}"
+            "mount that disk and name it. Only if it is lost for good, give the command once with {way_back}{target}"
         ))
     }
 
     pub fn begin_restore(&mut self, source: &Source<'_>) -> Result<(), CliError> {
         let position = source.backup.position;
+        // No command could remove them later, because the restored cluster does not have their members.
+        for number in self.left_out_metadata_disks() {
+            self.manifest.retire_metadata_disk(number);
+        }
         match self.manifest.phase {
             Phase::Restoring { .. } => return Ok(()),
             Phase::Refilling { position: restored } if restored != position => {
@@ -115,20 +126,27 @@ impl Instance {
         Ok(())
     }
 
-    /// Beside the backup only if no other disk is there.
-    pub fn place_restored_member(&mut self, backup: &Path) {
+    /// On a metadata disk if there is one, and beside the backup only if no other disk is there.
+    pub fn place_restored_member(&mut self, backup: &Path) -> Result<(), CliError> {
+        self.must_have_named_metadata_disks()?;
         let backup = backup.canonicalize().unwrap_or_default();
         let rank = |(number, disk): &(&u32, &Disk)| {
             let has_backup = disk.path.canonicalize().is_ok_and(|path| backup.starts_with(path));
-            (!disk.has_member_data(), self.manifest.disks[*number].removed, has_backup)
+            (
+                !disk.has_member_data(),
+                self.manifest.disks[*number].removed,
+                !is_metadata_disk(**number),
+                has_backup,
+            )
         };
-        let Some((&number, _)) = self.disks.iter().min_by_key(rank) else { return };
+        let Some((&number, _)) = self.disks.iter().min_by_key(rank) else { return Ok(()) };
         let former: Vec<_> =
             self.manifest.disks.values_mut().filter_map(|record| record.member.take()).collect();
         self.manifest.add_member(number);
         if let Some(member) = &mut self.manifest.disks.entry(number).or_default().member {
             (member.port, member.state) = (former.first().map_or(0, |old| old.port), MemberState::Voter);
         }
+        Ok(())
     }
 
     pub async fn restore(&mut self, source: &Source<'_>, context: &Context) -> Result<(), CliError> {
@@ -194,8 +212,9 @@ impl Instance {
                         DFS_ROOT_PASSWORD."
             .to_owned();
         if self.missing_disks().next().is_some() {
-            text += "\nThere are fewer disks than before, and the default number of copies stays. Name more folders, or run \
-                     `dfsctl bucket set BUCKET --copies N` for each bucket with more copies than disks, also for new ones.";
+            text += "\nThere are fewer disks than before, and the default redundancy stays. Name more folders, or run \
+                     `dfsctl bucket set BUCKET --copies N` for each bucket with more copies or shards than disks. \
+                     `dfsctl cluster default-redundancy --copies N` does so for new buckets.";
         }
         if let Some(kit) = &self.manifest.kit {
             text += &format!(

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use transport::probe::own_address;
 use transport::{Dialer, Expect, Role, Tls};
 
+use super::default_code;
 use super::files::{CA_PLACEHOLDER, ca_line};
 use super::first_buckets::FirstBuckets;
 use super::instance::Instance;
@@ -81,6 +82,8 @@ impl Instance {
             self.await_own_history(&client).await?;
         }
         if is_new {
+            let chunk_disks: Vec<_> = self.present_data_disks().map(|(_, disk)| disk.path.clone()).collect();
+            default_code::choose(&chunk_disks, &client, self.output).await?;
             self.manifest.phase = Phase::Running;
             self.await_members(&client, true).await?;
             if self.manifest.members.len() > 1 {
@@ -108,6 +111,7 @@ impl Instance {
         self.report("save", saved);
         let created = buckets.create(&client, self.output).await;
         self.unless_full(created, "the buckets")?;
+        self.first_backup(&client).await;
         self.run_servers(ServerRole::Gateway)?;
         self.has_served = true;
         let poll = Poll::begin();

@@ -48,7 +48,7 @@ impl Instance {
             }
             let (have_disks_changed, has_kit_changed) = (self.follow_disks().await, self.follow_kit());
             if have_disks_changed || has_kit_changed {
-                (self.knows_removals, has_kit_spread) = (false, false);
+                (self.knows_removals, has_kit_spread, self.kit_key_checked_at) = (false, false, 0);
                 if has_kit_changed {
                     // Without a response, members get the key all the same: they may be waiting for it.
                     let _ = timeout(DISK_POLL, self.learn_removals()).await;
@@ -85,7 +85,7 @@ impl Instance {
                 cluster_due = now + CLUSTER_POLL;
             }
             // A disk gets a new member only once the former one has ended, which is a round after its removal.
-            if self.manifest.own_members().count() == 1 {
+            if self.manifest.own_members().count() == 1 || self.manifest.has_had_metadata_disk() {
                 self.place_members();
             }
             let has_failed_write = self
@@ -130,11 +130,20 @@ impl Instance {
             *renewal_due = Instant::now() + if has_renewed { DISK_POLL } else { RENEWAL_POLL };
         }
         let (kit_key, erased) =
-            (self.follow_kit_key(&client).await, self.erase_removed_members(&client).await);
+            (self.follow_kit_key_after_change(&client).await, self.erase_removed_members(&client).await);
         self.report("kit key", kit_key);
         self.report("erase", erased);
         *kept = Some(client);
         Ok(members? && nodes)
+    }
+
+    async fn follow_kit_key_after_change(&mut self, client: &Client) -> Result<(), CliError> {
+        let last_change = client.status().await?.last_change_position;
+        if last_change == 0 || last_change != self.kit_key_checked_at {
+            self.follow_kit_key(client).await?;
+            self.kit_key_checked_at = last_change;
+        }
+        Ok(())
     }
 
     /// With a client of its own, because none is kept before the first round or after a failure.
@@ -167,7 +176,7 @@ fn reap_orphans() {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
+    use std::collections::{BTreeMap, BTreeSet};
     use std::fs;
 
     use clap::{Args as _, FromArgMatches as _};
@@ -186,11 +195,15 @@ mod tests {
             saved: Manifest::default(),
             kit,
             paths: Vec::new(),
+            metadata_paths: Vec::new(),
             disks: BTreeMap::new(),
             endpoint: EndpointArgs::from_arg_matches(&matches).unwrap().resolve(None).unwrap(),
             processes: BTreeMap::new(),
             replacements: BTreeMap::new(),
             backup: None,
+            failed_backup_disks: BTreeSet::new(),
+            buckets: Default::default(),
+            kit_key_checked_at: 0,
             knows_removals: false,
             has_served: false,
             note: None,

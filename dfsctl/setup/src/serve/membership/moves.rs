@@ -2,10 +2,9 @@
 //! that is left with two disks goes back to one member and a backup.
 
 use dfs_client::{Client, v1};
-use dfs_transfer::backup::BackupFolder;
 use dfs_types::{Clock as _, SystemClock};
 
-use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
+use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS};
 use crate::serve::instance::Instance;
 use crate::serve::manifest::{Manifest, MemberRecord, MemberState};
 use crate::{CliError, format};
@@ -38,6 +37,7 @@ impl Instance {
         match has_grown {
             _ if !self.has_served => Ok(true),
             true => self.place_successor(client).await,
+            false if self.manifest.metadata_disks().next().is_some() => self.leave_data_disks(client).await,
             false => self.reduce_to_one_member(client).await,
         }
     }
@@ -77,25 +77,46 @@ impl Instance {
         }
         let Some((number, _)) = self.backup_plan() else { return Ok(true) };
         let record = &manifest.disks[&number];
-        let (dir, status) = (backup_dir(&record.path), client.status().await?);
-        let now = SystemClock::new().unix_millis();
-        let recent = format::time(now.saturating_sub(BACKUP_PERIOD_MS))..=format::time(now);
-        let has_backup = BackupFolder::whole(&dir).is_ok_and(|(_, backup)| {
-            backup.cluster_id == manifest.cluster_id && recent.contains(&backup.taken)
-        });
-        let is_sound = status.rollback.is_none()
-            && status.recovery.is_none()
-            && status.members.iter().all(v1::Member::counts_for_quorum);
-        let Some(member) = record.active_member().filter(|_| has_backup && is_sound) else { return Ok(true) };
-        client.remove_member(&member.name).await?;
-        self.output.note(format!(
+        if record.active_member().is_none()
+            || !self.has_recent_backup(number)
+            || !is_sound(&client.status().await?)
+        {
+            return Ok(true);
+        }
+        let note = format!(
             "two disks are left, so {} has a backup of the metadata in place of a metadata server",
             record.path.display()
-        ));
+        );
+        self.take_member_out(number, note, client).await
+    }
+
+    pub(super) fn has_recent_backup(&self, disk: u32) -> bool {
+        let now = SystemClock::new().unix_millis();
+        let recent = format::time(now.saturating_sub(BACKUP_PERIOD_MS))..=format::time(now);
+        self.backup_on(disk).is_some_and(|backup| recent.contains(&backup.taken))
+    }
+
+    /// Returns false, as a step does after which more may be left to do.
+    pub(super) async fn take_member_out(
+        &mut self,
+        disk: u32,
+        note: String,
+        client: &Client,
+    ) -> Result<bool, CliError> {
+        let Some(member) = self.manifest.disks[&disk].active_member().cloned() else { return Ok(false) };
+        client.remove_member(&member.name).await?;
+        self.output.note(note);
         // At once: after a restart with a third disk, this would look like an operator's removal.
-        let member = MemberRecord { state: MemberState::Removed, ..member.clone() };
         self.manifest.members.remove(&member.name);
-        self.manifest.disks.entry(number).or_default().member = Some(member);
+        self.manifest.disks.entry(disk).or_default().member =
+            Some(MemberRecord { state: MemberState::Removed, ..member });
         self.apply(&v1::ServerRole::ALL).map(|()| false)
     }
+}
+
+/// Whether a member can be taken out: no other one may have metadata that the leader lacks, and all keep up.
+pub(super) fn is_sound(status: &v1::ClusterStatusResponse) -> bool {
+    status.rollback.is_none()
+        && status.recovery.is_none()
+        && status.members.iter().all(v1::Member::counts_for_quorum)
 }
