@@ -54,6 +54,10 @@ def watch(with_metadata: list[str], only_chunks: list[str]) -> None:
     assert all(got[disk] == [0, 0] for disk in only_chunks) and not dirty, (got, dirty)
 
 
+def members() -> list[Any]:
+    return list(dfsctl_json("cluster members ls", code=None).get("members", []))
+
+
 def status_code(url: str, key: str = "") -> int:
     request = urllib.request.Request(url, headers={"Authorization": f"Bearer {key}"} if key else {})
     tls = ssl.create_default_context(cafile="client-ca.pem")
@@ -104,9 +108,9 @@ class Stopwatch:
         assert least - SLACK_MS <= passed_ms <= most + 1_500, (least, passed_ms, most)
 
 
-def start(*words: str, members: int = 3) -> tuple[Any, Ledger]:
+def start(*words: str, voter_count: int = 3) -> tuple[Any, Ledger]:
     server, ledger = serve(*words), Ledger(words[0])
-    until("all members", lambda: len(voters()) == members)
+    until("all members", lambda: len(voters()) == voter_count)
     for _ in range(4):
         ledger.put()
     until("a backup", lambda: list(Path().glob("*/metadata/backup/*")))
@@ -150,6 +154,13 @@ def four_disks_sleep() -> None:
     lasting.must_hold()
     ledger.put()
     ledger.verify()
+    time.sleep(SETTLE_SECONDS)
+    # No entry comes that could meet it.
+    run("fsfreeze", "--freeze", "b")
+    try:
+        until("a stalled member", lambda: any(one["write_stalled_ms"] for one in members()), seconds=30)
+    finally:
+        run("fsfreeze", "--unfreeze", "b")
     server.stop()
     discard(*"abcd")
 
@@ -157,7 +168,7 @@ def four_disks_sleep() -> None:
 def data_disks_sleep_beside_a_metadata_disk() -> None:
     """The first one has the backups, which end with the second after a change. Only a long run waits for that."""
     with_new_disks("a", "b", "m")
-    server, ledger = start("a", "b", "--metadata-disk", "m", members=1)
+    server, ledger = start("a", "b", "--metadata-disk", "m", voter_count=1)
     time.sleep(SETTLE_SECONDS + (2 * BACKUP_SECONDS + 30 if SECONDS > BACKUP_SECONDS / 2 else 0))
     watch(with_metadata=["m"], only_chunks=["a", "b"])
     assert dfsctl_json("cluster check")["problems"] == []

@@ -30,6 +30,7 @@ use dfs_types::{DfsError, ErrorCode};
 use metrics::gauge;
 use server_kit::Shutdown;
 use server_kit::write_stalls::WriteStalls;
+use tokio::task::JoinHandle;
 
 pub use thresholds::SpaceSettings;
 use thresholds::{Ballast, ballast, full_below, is_full, worst};
@@ -148,7 +149,7 @@ impl Space {
         &self.device
     }
 
-    /// The pending writes of log and state. They need no probe, because cluster time makes an entry every second.
+    /// The pending writes of log and state. An idle cluster has few, so [`watch`] adds a probe.
     pub fn stalls(&self) -> &WriteStalls {
         &self.stalls
     }
@@ -258,10 +259,21 @@ impl Space {
 
 /// Looks every second until the shutdown. If the file system gives an error, what was seen last stays valid.
 pub async fn watch(space: Arc<Space>, shutdown: Shutdown) -> Result<(), DfsError> {
+    // One at a time, so that a disk that hangs takes one thread.
+    let mut probe: Option<JoinHandle<()>> = None;
     loop {
         tokio::select! {
             () = shutdown.wait() => return Ok(()),
             () = tokio::time::sleep(Duration::from_millis(DISK_LOOK_MS)) => {}
+        }
+        if probe.as_ref().is_none_or(JoinHandle::is_finished) {
+            let space = Arc::clone(&space);
+            probe = Some(tokio::task::spawn_blocking(move || {
+                let _pending = space.stalls.begin();
+                if let Some(volume) = &space.volume {
+                    volume.probe();
+                }
+            }));
         }
         let space = Arc::clone(&space);
         // With a failing disk this may take long.

@@ -6,7 +6,7 @@
 
 use std::fs;
 use std::io::{self, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -29,6 +29,8 @@ pub trait Volume: Send + Sync {
     fn drop_ballast(&self) -> io::Result<()>;
     /// Bytes that all files take on the disk. An estimate for people, because files come and go meanwhile.
     fn used(&self) -> u64;
+    /// A write of no bytes. It waits while the file system is frozen, but reaches no device.
+    fn probe(&self) {}
 }
 
 /// The real file systems. Log and state may be mounts of their own.
@@ -110,6 +112,12 @@ impl Volume for DataDir {
 
     fn used(&self) -> u64 {
         used(&self.dir)
+    }
+
+    fn probe(&self) {
+        // An error is no stall, and the next entry meets it.
+        let lock = fs::OpenOptions::new().write(true).open(self.dir.join("LOCK"));
+        drop(lock.and_then(|file| file.write_at(&[], 0)));
     }
 }
 
