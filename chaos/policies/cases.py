@@ -63,7 +63,7 @@ NAMED = [
     root PutObject locked/b/x body=22
     root PutObject locked/b/x body=23
     user-1 PutObjectLegalHold locked/b/x status=ON version=0
-    differs older lock: user-1 PutObjectLegalHold locked/b/x status=ON version=1
+    differs older version: user-1 PutObjectLegalHold locked/b/x status=ON version=1
     """,
     """
     Allow Action=s3:ListBucket Resource=plain

@@ -31,7 +31,15 @@ class Grpc:
         """Runs the commands that need the call's right. Returns None if there is no such command."""
         # dfsctl cannot choose its source address.
         lines = [] if "from" in call.options else commands(call, f" --version {version}" if version else "")
+        if call.name == "CopyObject" and lines and self.hides_tags(call):
+            # A copy reads the tags, and a rename does not.
+            lines = [line for line in lines if not line.startswith("mv ")]
         return any(self.succeeds(name_of(call.caller), line, call) for line in lines) if lines else None
+
+    def hides_tags(self, copy: Call) -> bool:
+        """Whether the source has tags that the caller may not read."""
+        root, own = (self.cluster.send(Call(who, "GetObjectTagging", *copy.source)) for who in ("root", copy.caller))
+        return bool(root.texts("Tag/Key")) and own.denied
 
     def succeeds(self, user: str, line: str, call: Call) -> bool:
         done = self.cluster.dfsctl(line, user, code=None)

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
 
+from accounts import name_of
 from calls import Call
 from documents import Statement, applies
 from names import KEYS, SCRIPTED
@@ -104,10 +105,24 @@ def grammar(case: Case) -> bool:
 def parts(case: Case) -> bool:
     call = case.call
     if call.name in WITH_LISTING:
-        return case.is_more and case.minio_allows("ListObjectsV2", call.bucket)
+        return case.is_more and (case.minio_allows("ListObjectsV2", call.bucket) or is_split_with_listing(case))
     if call.name not in GOES_WITH or not (case.is_more or case.is_less):
         return False
     return case.minio_allows(GOES_WITH[call.name], call.bucket, call.key) == case.is_more
+
+
+def is_split_with_listing(case: Case) -> bool:
+    """Whether a key's user has one of two rights, the call's own or listing, and the key's policy has the other."""
+    call, accounts = case.call, case.witness.accounts
+    statements = accounts.narrowing.get(name_of(call.caller))
+    if not statements or name_of(call.caller) != call.caller:
+        return False
+    user = accounts.parents[call.caller]
+    pairs = ((call.name, "ListBucket"), ("ListObjectsV2", call.operation.action))
+    return any(
+        case.witness.ask(user, name, call.bucket).allowed and case.effects(statements, action, call.bucket) == {"Allow"}
+        for name, action in pairs
+    )
 
 
 def binding_bucket_policy(case: Case) -> bool:
@@ -217,9 +232,10 @@ def version_list(case: Case) -> bool:
     )
 
 
-def older_lock(case: Case) -> bool:
+def older_version(case: Case) -> bool:
     call = case.call
-    is_of_older = call.name in ("PutObjectLegalHold", "PutObjectRetention") and call.options.get("version") == "1"
+    is_of_settings = call.name.endswith(("ObjectTagging", "PutObjectLegalHold", "PutObjectRetention"))
+    is_of_older = is_of_settings and call.options.get("version") == "1"
     return is_of_older and case.is_less and not case.minio_allows("GetObject", call.bucket, call.key)
 
 
@@ -299,8 +315,8 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "administration": administration,
     # A Deny of either ListBucket or ListBucketVersions stops it.
     "version list": version_list,
-    # The lock of an older version is changed only by who may read that version.
-    "older lock": older_lock,
+    # The lock and the tags of an older version are reached only by who may read that version.
+    "older version": older_version,
     # It is not translated.
     "session policy": session_policy,
     # It binds signed callers too, and its ListBucket includes unfinished uploads.

@@ -57,8 +57,11 @@ def whole_server(draw: Random) -> Move:
         move.steps.append(f"root PutBucketPolicy {bucket}/ policy={policy}")
     move.steps += [EXPORT, FINISH_ALL]
     if draw.random() < 0.3:
-        change_key(move, may_disable=False)
+        name = change_key(move, may_disable=False)
         move.steps += [EXPORT, FINISH_ALL]
+        if f"mc admin user disable ALIAS {name}" in move.steps:
+            # The new secret has enabled the user at MinIO. An import never does so, and prints this command.
+            move.steps.append(f"dfsctl user enable {name}")
     return move
 
 
@@ -139,15 +142,16 @@ def change_objects(move: Move) -> None:
         move.steps.append(move.draw.choice([put, f"root DeleteObject {target}"]))
 
 
-def change_key(move: Move, may_disable: bool) -> None:
-    """After a new secret, the callers include the holder of the former secret."""
+def change_key(move: Move, may_disable: bool) -> str:
+    """Returns the key's name. After a new secret, the callers include the holder of the former secret."""
     name = move.draw.choice([caller for caller in move.callers if ":" not in caller])
     is_user, renewed = name in USERS, f"{name}:{next(move.numbers)}"
     if may_disable and move.draw.random() < 0.5:
         move.steps.append(f"mc admin user {'' if is_user else 'svcacct '}disable ALIAS {name}")
-        return
+        return name
     move.callers.append(renewed)
     if is_user:
         move.steps.append(f"mc admin user add ALIAS {name} {secret(renewed)}")
     else:
         move.steps.append(f"mc admin user svcacct edit ALIAS {name} --secret-key {secret(renewed)}")
+    return name
