@@ -128,7 +128,7 @@ impl Operations {
 
     /// Whether this server leads and its state has everything committed before.
     pub fn leads(&self) -> bool {
-        self.parts.consensus.leadership().borrow().leading
+        self.parts.consensus.leadership().borrow().leading || self.parts.consensus.is_read_only()
     }
 
     /// Prepares the node registry for this term. The leader's workers and the first call both do so, because either may
