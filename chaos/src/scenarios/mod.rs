@@ -377,6 +377,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::SUPERVISION,
     serve::DISKS,
     serve::FIRST_LAYOUT,
+    serve::DEFAULT_CODE,
     serve::TWO_DEAD_DISKS,
     serve::METADATA_DISK,
     serve::IDLE_DISKS,

@@ -36,6 +36,15 @@ pub const FIRST_LAYOUT: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const DEFAULT_CODE: Scenario = Scenario {
+    name: "serve-default-code",
+    about: "Only the first start on enough devices chooses an erasure code. With twelve disks, busy uploads store at most 1.5 bytes \
+            for a byte.",
+    run: |_| run_script("default_code.py"),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 pub const TWO_DEAD_DISKS: Scenario = Scenario {
     name: "serve-two-dead-disks",
     about: "Under load, two of twelve data disks die, or the one or two metadata disks. No chunk is lost, and the printed commands \
