@@ -5,6 +5,7 @@
 //! A delete record goes only with, or after, the last segment that may hold an older data record of its chunk. Its
 //! row goes after it.
 
+use std::io;
 use std::sync::Arc;
 
 use chunk_format::record::{RECORD_HEADER_BYTES, RecordKind, RecordPlace};
@@ -37,7 +38,11 @@ pub struct MoveOut<'a> {
 
 impl<'a> MoveOut<'a> {
     pub fn new(core: &'a Arc<Core>, id: u32) -> Result<Self, StoreError> {
-        let file = core.file(id).map_err(|error| io_error(id, &error))?;
+        let file = core.file(id).map_err(|error| {
+            // A missing segment would be chosen again and again, before all others.
+            core.lock().segment(id).stuck |= error.kind() == io::ErrorKind::NotFound;
+            io_error(id, &error)
+        })?;
         let tag = core.lock().segment(id).tag;
         Ok(Self {
             core,

@@ -130,6 +130,18 @@ fn no_new_copy_goes_into_a_missing_segment() {
 }
 
 #[test]
+fn a_missing_segment_does_not_hold_up_compaction() {
+    let mut world = World::new();
+    world.restart();
+    world.disk.remove(&segment_name(1)).unwrap();
+    for key in &world.keys[..10] {
+        world.store.delete_below(key, Position(9)).unwrap();
+    }
+    assert!(matches!(world.store.compact(), Err(StoreError::Io(_))));
+    assert_eq!(world.store.compact().unwrap().segments_removed, 1);
+}
+
+#[test]
 fn a_lack_of_file_descriptors_stops_the_sweep_and_condemns_no_chunk() {
     let world = World::new();
     world.disk.fail_opens(&segment_name(2), Errno::MFILE);
