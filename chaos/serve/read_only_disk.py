@@ -5,7 +5,7 @@ import time
 from pathlib import Path
 
 import botocore.exceptions
-from helpers import checked, dfsctl_json, run, until
+from helpers import checked, dfsctl, dfsctl_json, run, until
 from served import BUCKET, S3_ERRORS, Ledger, insert_new, run_cases, serve, servers, unmount
 
 READ_ONLY = "the only metadata server, is read-only"
@@ -58,7 +58,7 @@ def only_member(*disks: str) -> None:
     go_read_only(disks[0])
     error_of_delete(ledger)
     server.says(READ_ONLY)
-    print(error_of_delete(ledger))
+    assert READ_ONLY in error_of_delete(ledger)
 
     # No tick is stored, and yet time passes for links.
     link = ledger.s3.generate_presigned_url("get_object", {"Bucket": BUCKET, "Key": ledger.keys[1]}, ExpiresIn=8)
@@ -68,6 +68,7 @@ def only_member(*disks: str) -> None:
     time.sleep(10)
     ledger.verify()
     assert ledger.s3.list_objects_v2(Bucket=BUCKET)["KeyCount"] == len(ledger.keys) + 1
+    assert READ_ONLY in dfsctl("cluster check", code=None).stderr
     assert servers()["main-meta"] == pids["main-meta"]
     server.stop()
 

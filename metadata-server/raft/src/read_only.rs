@@ -23,7 +23,9 @@ impl Consensus {
         self.inner.is_read_only.load(Ordering::Acquire)
     }
 
-    pub(super) fn ensure_not_read_only(&self) -> Result<(), DfsError> {
+    /// # Errors
+    /// `io`, with what an operator is to do.
+    pub fn ensure_not_read_only(&self) -> Result<(), DfsError> {
         match self.is_read_only() {
             true => Err(DfsError::new(ErrorCode::Io, self.read_only_message())),
             false => Ok(()),

@@ -209,10 +209,16 @@ impl Operations {
     }
 
     fn not_recorded(&self) -> DfsError {
-        let name = &self.parts.name;
+        let (name, consensus) = (&self.parts.name, &self.parts.consensus);
+        if let Err(error) = consensus.ensure_not_read_only() {
+            return error;
+        }
+        // The only one has no successor, and on a read-only disk it would not start again.
+        let is_alone = consensus.member_names().len() == 1;
+        let or_stop = if is_alone { "" } else { ", or stop the server, and another one takes over" };
         let message = format!(
             "the audit log of metadata server {name} cannot be written, so nothing is done for administrators: \
-             give its disk more room, or stop the server, and another one takes over"
+             give its disk more room{or_stop}"
         );
         DfsError::new(ErrorCode::NoSpace, message)
     }
