@@ -22,7 +22,7 @@ from disk_servers import ClusterOnDisks, MinIOOnDisks, ServeOnDisks, has_metadat
 from disk_tables import IDLE, ROWS, Figures, Idle, Row, Transfers
 from limited_disks import MIB, Disk, DiskPool
 from one_disk import makes_bucket
-from results import BEFORE, MINIO, OURS, QUICK, describe_build, describe_machine, describe_memory_limit
+from results import BEFORE, MINIO, OURS, describe_build, describe_machine, describe_memory_limit
 from s3 import read_env
 from servers import ADDRESS, BenchError, Certificate, System, output, settings
 
@@ -141,9 +141,8 @@ class Bench:
         machine = describe_machine() + describe_memory_limit()
         return f"Disks of {self.pool.describe()}, on {machine}.\n{versions}.\n`{command}`"
 
-    def why_not_for_document(self, build: str) -> str | None:
-        if build == QUICK:
-            return "it shows no quick build"
+    def why_not_for_document(self) -> str | None:
+        """A quick build will do, because the disks are the limit. The heading names the build."""
         if settings() or self.bucket_options or self.numbers != NUMBERS:
             return "it shows only runs with the default settings"
         if set(self.programs) != {OURS, MINIO}:
@@ -178,7 +177,7 @@ def main() -> None:
     heading = bench.heading(build)
     print("", heading, *sections.values(), disk_tables.disk_activity(figures), sep="\n\n", flush=True)
     print(f"That took {time.monotonic() - began:.0f} s.", file=sys.stderr)
-    if reason := bench.why_not_for_document(build):
+    if reason := bench.why_not_for_document():
         print(f"The document stays as it is: {reason}.", file=sys.stderr)
         return
     if figures and {*figures, IDLE} != set(ROWS):
