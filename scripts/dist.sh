@@ -30,11 +30,12 @@ lay_out() { # FOLDER
   for program in "${programs[@]}"; do
     install -s -m 755 "$bin/$program" "$1/bin/"
     if [ "$program" != dfsctl ]; then
-      install -m 644 "$here/docs/systemd/dfs-$program"*.service "$1/lib/systemd/system/"
-      install -D -m 644 "$here/docs/systemd/$program.toml" "$share/distribute/$program.toml"
+      install -m 644 "$here/scripts/systemd/dfs-$program"*.service "$1/lib/systemd/system/"
+      install -D -m 644 "$here/scripts/systemd/$program.toml" "$share/distribute/$program.toml"
     fi
   done
-  install -m 644 "$here/docs/systemd"/dfs-{renew,backup@}.{service,timer} "$here/docs/systemd"/dfs-{mirror@,serve}.service "$1/lib/systemd/system/"
+  install -m 644 "$here/scripts/systemd"/dfs-{renew,backup@}.{service,timer} \
+    "$here/scripts/systemd"/dfs-{mirror@,serve}.service "$1/lib/systemd/system/"
   echo 'u dfs - "Distribute servers" /var/lib/dfs' >"$1/lib/sysusers.d/distribute.conf"
   "$bin/dfsctl" man "$share/man/man1" >/dev/null
   gzip -9n "$share/man/man1"/*

@@ -12,7 +12,7 @@ from pathlib import Path
 from helpers import DFSCTL, checked, dfsctl, until
 from served import BUCKET, Ledger, refused, run_cases, serve
 
-UNIT = Path(__file__).parents[2] / "docs/systemd/dfs-serve.service"
+UNIT = Path(__file__).parents[2] / "scripts/systemd/dfs-serve.service"
 DOCKER_PATIENCE = 10
 
 

@@ -401,7 +401,7 @@ mod tests {
 
     #[test]
     fn the_settings_file_of_the_documents_will_do() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/systemd/chunk-server.toml");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/systemd/chunk-server.toml");
         assert_eq!(check(&format!("--config {file}")).unwrap().domain, "rack-a");
     }
 

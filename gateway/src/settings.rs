@@ -437,7 +437,7 @@ mod tests {
         let here = "--s3-listen 127.0.0.1:0 --web-listen [::1]:0";
         assert!(check(&format!("--id g1 --metadata m1:1 --plain-http {here}")).unwrap().plain_http);
         assert!(check("--id g1 --metadata m1:1 --plain-http-anywhere").unwrap().plain_http);
-        let documented = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/systemd/gateway.toml");
+        let documented = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/systemd/gateway.toml");
         assert_eq!(check(&format!("--config {documented}")).unwrap().metadata.len(), 3);
     }
 }

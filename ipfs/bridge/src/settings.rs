@@ -393,7 +393,7 @@ mod tests {
     /// Nobody joins a network who only starts what the documents have.
     #[test]
     fn the_settings_file_of_the_documents_will_do() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/systemd/ipfs-bridge.toml");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/systemd/ipfs-bridge.toml");
         assert_eq!(check(&format!("--config {file}")).unwrap().membership.reach, Reach::Machine);
     }
 

@@ -304,7 +304,7 @@ mod tests {
 
     #[test]
     fn the_settings_file_of_the_documents_will_do() {
-        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/systemd/metadata-server.toml");
+        let file = concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/systemd/metadata-server.toml");
         let line = ["metadata-server", "--config", file].map(Into::into);
         let settings = server_kit::config::load_from::<Settings, Settings>(line, &|_| None).unwrap();
         assert_eq!(settings.setup().unwrap().initial_members.len(), 3);
