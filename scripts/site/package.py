@@ -10,6 +10,8 @@ from pathlib import Path
 from build import LINK, ROOT, read, target_of
 
 MANUAL = ("README.md", "CHANGELOG.md", "SECURITY.md", "LICENSE", "docs")
+# A package has the units in docs/systemd, as copies of what the repository's symbolic links there lead to.
+UNITS = ROOT / "scripts/systemd"
 
 
 def files_of_manual() -> set[Path]:
@@ -23,7 +25,7 @@ def files_of_manual() -> set[Path]:
             pending += (inside for inside in path.iterdir() if not inside.name.startswith("."))
         elif path.suffix == ".md":
             pending += (target_of(path, link["path"]) for link in LINK.finditer(read(path)) if link["path"])
-    return {path for path in seen if path.is_file()}
+    return {path for path in seen if path.is_file() and path.parent != UNITS}
 
 
 def main() -> None:
@@ -32,7 +34,10 @@ def main() -> None:
     for file in files_of_manual():
         copy = Path(sys.argv[1]) / file.relative_to(ROOT)
         copy.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(file, copy)
+        if file.suffix == ".md":
+            copy.write_bytes(file.read_bytes().replace(b"../scripts/systemd", b"../docs/systemd"))
+        else:
+            shutil.copyfile(file, copy)
 
 
 if __name__ == "__main__":
