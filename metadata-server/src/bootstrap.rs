@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{DfsError, ErrorCode, RealmId};
+use dfs_types::{Backoff, DfsError, ErrorCode, RealmId};
 use metadata_core::query;
 use server_kit::credentials::ApiKey;
 use server_kit::{Shutdown, secret_file};
@@ -21,8 +21,8 @@ const PROPOSE_LIMIT: Duration = Duration::from_secs(10);
 /// For how long the first leader asks a silent member which feature level it knows.
 const LEVEL_LIMIT: Duration = Duration::from_secs(10);
 const PAUSE: Duration = Duration::from_millis(200);
-/// A member that is alone leads at once. The pause doubles up to [`PAUSE`].
-const FIRST_PAUSE: Duration = Duration::from_millis(2);
+/// A member that is alone leads at once, so the first delay is short.
+const BACKOFF: Backoff = Backoff { first: Duration::from_millis(2), longest: PAUSE };
 
 /// Forms the cluster if there is none, and sees to it that it is bootstrapped. Ends when it is.
 pub async fn run(
@@ -38,7 +38,7 @@ pub async fn run(
             tracing::info!(outcome = ?formed?, "part of a cluster");
         }
     }
-    let mut pause = FIRST_PAUSE;
+    let mut retry = 0;
     loop {
         // If the state cannot be read, there may be a cluster, so none is made.
         let made = operations.parts.consensus.own_state(|view| Ok(query::cluster(view)?.is_some()));
@@ -60,7 +60,7 @@ pub async fn run(
         }
         tokio::select! {
             () = shutdown.wait() => return Ok(()),
-            () = tokio::time::sleep(pause) => pause = PAUSE.min(pause * 2),
+            () = tokio::time::sleep(BACKOFF.delay(retry)) => retry += 1,
         }
     }
 }

@@ -3,13 +3,11 @@
 
 use std::time::{Duration, Instant};
 
-use dfs_types::{DfsError, ErrorCode};
+use dfs_types::{Backoff, DfsError, ErrorCode};
 
 use crate::CliError;
 
-/// The wait before the second attempt. It doubles up to [`MAX_BACKOFF`].
-const FIRST_BACKOFF: Duration = Duration::from_millis(25);
-const MAX_BACKOFF: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff::from_millis(25, 1_000);
 const MAX_ATTEMPTS: u32 = 10;
 /// A stream gives up after so many failed requests in a row.
 const MAX_ERRORS_IN_A_ROW: u32 = 5;
@@ -85,7 +83,7 @@ impl Tally {
         }
         let is_slow_down = code == Some(ErrorCode::Overloaded);
         self.failures.slow_downs += u64::from(is_slow_down);
-        tokio::time::sleep(MAX_BACKOFF.min(FIRST_BACKOFF * (1 << attempts.made))).await;
+        tokio::time::sleep(BACKOFF.delay(attempts.made)).await;
         attempts.made += 1;
         if is_slow_down && attempts.made < MAX_ATTEMPTS {
             return Ok(Verdict::Retry);

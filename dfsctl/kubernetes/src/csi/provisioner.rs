@@ -3,9 +3,9 @@
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use dfs_types::Tags;
+use dfs_types::{Backoff, Tags};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -18,8 +18,7 @@ use super::{ProvisionerArgs, buckets, claim};
 use crate::format::printable;
 use crate::{CliError, Context, Exit};
 
-const MIN_BACKOFF: Duration = Duration::from_secs(5);
-const MAX_BACKOFF: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::from_millis(5_000, 300_000);
 const CLAIMS: &str = "/api/v1/persistentvolumeclaims";
 const VOLUMES: &str = "/api/v1/persistentvolumes";
 const CLASSES: &str = "/apis/storage.k8s.io/v1/storageclasses";
@@ -32,8 +31,8 @@ struct Provisioner<'a> {
     complete: HashSet<String>,
     /// By the UID of a volume: the tags that its bucket is known to have.
     tagged: HashMap<String, Tags>,
-    /// By UID: when an object last failed, and its backoff.
-    failures: HashMap<String, (Instant, Duration)>,
+    /// By UID: when an object last failed, and how many retries have failed.
+    failures: HashMap<String, (Instant, u32)>,
 }
 
 pub(super) async fn run(args: ProvisionerArgs, context: &Context) -> Result<(), CliError> {
@@ -72,7 +71,7 @@ impl Provisioner<'_> {
             tokio::select! {
                 _ = claims.changed() => {}
                 _ = volumes.changed() => {}
-                () = tokio::time::sleep(MIN_BACKOFF) => {}
+                () = tokio::time::sleep(BACKOFF.first) => {}
             }
         }
     }
@@ -173,15 +172,15 @@ impl Provisioner<'_> {
     }
 
     fn is_due(&self, object: &Value) -> bool {
-        self.failures.get(uid(object)).is_none_or(|(failed, backoff)| failed.elapsed() >= *backoff)
+        self.failures.get(uid(object)).is_none_or(|(failed, retry)| failed.elapsed() >= BACKOFF.delay(*retry))
     }
 
     /// A failure becomes an event, which `kubectl describe` shows.
     async fn report(&mut self, kind: &str, object: &Value, reason: &str, result: Result<(), CliError>) {
         let former = self.failures.remove(uid(object));
         let Err(error) = result else { return };
-        let backoff = former.map_or(MIN_BACKOFF, |(_, backoff)| MAX_BACKOFF.min(backoff * 2));
-        self.failures.insert(uid(object).to_owned(), (Instant::now(), backoff));
+        let retry = former.map_or(0, |(_, retry)| retry + 1);
+        self.failures.insert(uid(object).to_owned(), (Instant::now(), retry));
         self.context.output.warning(printable(&format!("{kind} {}: {}", name(object), error.message)));
         let event = json!({
             "apiVersion": "v1",

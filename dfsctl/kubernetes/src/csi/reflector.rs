@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
+use dfs_types::Backoff;
 use serde_json::Value;
 use tokio::sync::watch;
 
@@ -12,8 +12,7 @@ use super::super::api::{KubernetesApi, text};
 use crate::format::printable;
 use crate::{CliError, Output};
 
-const MIN_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(30);
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 30_000);
 
 /// By UID. None until the first list is complete.
 pub(super) type ObjectCache = Option<BTreeMap<String, Arc<Value>>>;
@@ -29,18 +28,18 @@ pub(super) struct Reflector<'a> {
 impl Reflector<'_> {
     /// Never returns.
     pub async fn run(self, output: Output) {
-        let (mut version, mut backoff) = (None, MIN_BACKOFF);
+        let (mut version, mut failures) = (None, 0);
         loop {
             match self.follow(&mut version).await {
-                Ok(()) if version.is_some() => backoff = MIN_BACKOFF,
+                Ok(()) if version.is_some() => failures = 0,
                 result => {
                     if let Err(error) = result {
                         output.warning(printable(&error.to_string()));
                     }
-                    backoff = MAX_BACKOFF.min(backoff * 2);
+                    failures += 1;
                 }
             }
-            tokio::time::sleep(backoff).await;
+            tokio::time::sleep(BACKOFF.delay(failures)).await;
         }
     }
 

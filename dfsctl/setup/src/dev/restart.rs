@@ -5,8 +5,8 @@ use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::time::Duration;
 
+use dfs_types::Backoff;
 use rustix::process::Signal;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
@@ -16,9 +16,8 @@ use super::servers::{Live, end};
 use super::spawn::{Spawning, launch};
 use crate::{CliError, Output};
 
-const FIRST_BACKOFF: Duration = Duration::from_millis(100);
-/// A server that has run for longer than this begins with the first backoff again.
-const MAX_BACKOFF: Duration = Duration::from_secs(10);
+/// A server that has run for longer than the longest delay begins with the first again.
+const BACKOFF: Backoff = Backoff::from_millis(100, 10_000);
 
 /// How a server is started. Its output is that of this process.
 #[derive(Clone)]
@@ -95,7 +94,7 @@ async fn supervise(
     endings: watch::Sender<Option<String>>,
     output: Output,
 ) -> Result<(), CliError> {
-    let mut backoff = FIRST_BACKOFF;
+    let mut retry = 0;
     while !signals.is_closed() {
         let (since, started) = (Instant::now(), invocation.borrow().start(&id));
         let ending = match started {
@@ -111,13 +110,14 @@ async fn supervise(
                 }
             },
         };
-        if since.elapsed() > MAX_BACKOFF {
-            backoff = FIRST_BACKOFF;
+        if since.elapsed() > BACKOFF.longest {
+            retry = 0;
         }
+        let backoff = BACKOFF.delay(retry);
         output.warning(format!("{ending}: starting it again in {:.1} s", backoff.as_secs_f32()));
         endings.send_replace(Some(ending));
         tokio::select! {
-            () = sleep(backoff) => backoff = MAX_BACKOFF.min(backoff * 2),
+            () = sleep(backoff) => retry += 1,
             _ = signals.recv() => {}
         }
     }

@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_CHUNKS_PER_BACKGROUND_COMMAND;
-use dfs_types::{ChunkId, DfsError, MonotonicMillis, NodeId};
+use dfs_types::{Backoff, ChunkId, DfsError, MonotonicMillis, NodeId};
 use futures::future::join_all;
 use metadata_core::query;
 use metadata_core::rows::ChunkKey;
@@ -23,16 +23,15 @@ use crate::{NodeTable, ReplicaManager};
 
 const MAX_SPLITS: usize = 4_096;
 const SPLITS_A_STEP: usize = 64;
-/// Writes that were under way when the split failed have ended by then.
-const FIRST_DELAY_MS: u64 = 1_000;
-const LONGEST_DELAY_MS: u64 = 60_000;
+/// Writes that were under way when the split failed have ended after the first delay.
+const BACKOFF: Backoff = Backoff::from_millis(1_000, 60_000);
 
 struct FailedSplit {
     chunk: ChunkKey,
     /// Where they may be.
     shards: Vec<(NodeId, ChunkKey)>,
     due: MonotonicMillis,
-    delay_ms: u64,
+    attempts: u32,
 }
 
 #[derive(Default)]
@@ -53,7 +52,7 @@ impl SplitLeftovers {
         if self.0.len() >= MAX_SPLITS {
             self.0.pop_front();
         }
-        self.0.push_back(FailedSplit { chunk, shards, due: now + FIRST_DELAY_MS, delay_ms: FIRST_DELAY_MS });
+        self.0.push_back(FailedSplit { chunk, shards, due: now + BACKOFF.delay_ms(0), attempts: 0 });
     }
 
     /// Has the shards deleted that are due. Those on nodes that do not answer are tried again.
@@ -69,8 +68,8 @@ impl SplitLeftovers {
                     tracing::info!(chunk = %split.chunk.chunk, code = %error.code, %error, "the shards of a failed split are kept for now");
                 }
             }
-            split.delay_ms = (2 * split.delay_ms).min(LONGEST_DELAY_MS);
-            split.due = manager.now() + split.delay_ms;
+            split.attempts += 1;
+            split.due = manager.now() + BACKOFF.delay_ms(split.attempts);
         }
         self.0.retain(|split| !split.shards.is_empty());
     }
