@@ -33,26 +33,52 @@ pub(crate) fn by_default(status: &v1::ClusterStatusResponse) -> Option<v1::Stora
     under(status, status.default_redundancy?)
 }
 
-/// With the code that suits the disks, if that survives as many of them as the default, and stores more.
+/// With the code that suits the disks, if that stores more, and survives as many disks, domains and zones as the default.
 pub(crate) fn with_code(
     status: &v1::ClusterStatusResponse,
     by_default: &v1::StorableSpace,
 ) -> Option<v1::StorableSpace> {
-    let mut devices = BTreeMap::<&str, BTreeSet<&str>>::new();
-    for node in status.nodes.iter().filter(|node| stays(node)) {
-        devices.entry(&node.domain).or_default().insert(device(node));
-    }
-    let code = ErasureCode::suggested(&devices.values().map(BTreeSet::len).collect::<Vec<_>>())?;
+    let (by_domain, by_zone) = (disks_by(status, |node| &node.domain), disks_by(status, |node| &node.zone));
+    let code = ErasureCode::suggested(&by_domain)?;
     let parity = code.numbers().1;
     let policy = v1::Policy { target: parity + 1, min_ack: parity, ..v1::Policy::coded(code) };
     let default = status.default_redundancy?;
-    if default.erasure() == Some(code) || default.target > policy.target {
+    let survives_fewer = |disks: &[usize]| groups_survived(disks, policy) < groups_survived(disks, default);
+    let is_less_safe =
+        default.target > policy.target || survives_fewer(&by_domain) || survives_fewer(&by_zone);
+    if default.erasure() == Some(code) || is_less_safe {
         return None;
     }
     under(status, policy).filter(|coded| coded.policy == Some(policy) && coded.bytes > by_default.bytes)
 }
 
-/// None while the free space of a running chunk server is not known.
+/// The number of disks in each domain or zone.
+fn disks_by(status: &v1::ClusterStatusResponse, group: fn(&v1::NodeInfo) -> &String) -> Vec<usize> {
+    let mut disks = BTreeMap::<&str, BTreeSet<(&str, &str)>>::new();
+    for node in status.nodes.iter().filter(|node| stays(node)) {
+        disks.entry(group(node)).or_default().insert((&node.domain, device(node)));
+    }
+    disks.values().map(BTreeSet::len).collect()
+}
+
+/// How many domains or zones a chunk may lose, if its replicas or shards are spread as evenly as their disks allow.
+fn groups_survived(disks_by_group: &[usize], policy: v1::Policy) -> usize {
+    let (pieces, needed) =
+        policy.erasure().map_or((policy.target as usize, 1), |code| (code.shards(), code.data_shards()));
+    let rounds = (0..pieces)
+        .flat_map(|round| (0..disks_by_group.len()).filter(move |group| disks_by_group[*group] > round));
+    let mut held = vec![0; disks_by_group.len()];
+    rounds.take(pieces).for_each(|group| held[group] += 1);
+    held.sort_unstable();
+    let mut left: usize = held.iter().sum();
+    let is_survived = |lost: &&usize| {
+        left -= **lost;
+        left >= needed
+    };
+    held.iter().rev().take_while(is_survived).count()
+}
+
+/// None while the free space of a running chunk server is not known, or while it is disks that are lacking and not space.
 fn under(status: &v1::ClusterStatusResponse, policy: v1::Policy) -> Option<v1::StorableSpace> {
     let is_up = |node: &v1::NodeInfo| node.state() == v1::NodeState::Up;
     if status.nodes.iter().any(|node| is_up(node) && node.free.is_none()) {
@@ -71,6 +97,9 @@ fn under(status: &v1::ClusterStatusResponse, policy: v1::Policy) -> Option<v1::S
             .len()
     };
     let copies = policy.target as usize;
+    if status.nodes.iter().filter(|node| takes_chunks(node)).count() < copies {
+        return None;
+    }
     let least_domains = domains(&is_up).min(policy.min_ack as usize);
     let replicas = Shape { pieces: copies, most_in_domain: copies, least_domains };
     let stripe = policy.erasure().map(|code| {
@@ -94,11 +123,8 @@ fn filling(status: &v1::ClusterStatusResponse, pieces: usize) -> Filling<'_> {
     let stored_pieces = sum(|node| node.chunks);
     let piece_bytes = sum(|node| node.used.saturating_sub(node.reclaimable)) / stored_pieces.max(1);
 
-    let takes_chunks = |node: &&v1::NodeInfo| {
-        node.state() == v1::NodeState::Up && !node.distrusted && node.disk_state() != v1::DiskState::ReadOnly
-    };
     let (mut disks, mut file_systems, mut indexes) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for node in status.nodes.iter().filter(takes_chunks) {
+    for node in status.nodes.iter().filter(|node| takes_chunks(node)) {
         let name = if node.file_system.is_empty() { &node.node_id } else { &node.file_system };
         let file_system = *indexes.entry(name).or_insert_with(|| {
             file_systems.push(FileSystem { free: f64::INFINITY, capacity: node.capacity as f64 });
@@ -133,6 +159,10 @@ fn file_bytes_per_shard_byte(code: ErasureCode) -> f64 {
     let parity_bytes = u64::from(parity) * (CHUNK_BYTES_FIRST / frame).div_ceil(data.into()) * frame;
     (CHUNK_BYTES_FIRST * shards) as f64
         / (CHUNK_BYTES_FIRST + parity_bytes + shards * SHARD_OVERHEAD_BYTES) as f64
+}
+
+fn takes_chunks(node: &v1::NodeInfo) -> bool {
+    node.state() == v1::NodeState::Up && !node.distrusted && node.disk_state() != v1::DiskState::ReadOnly
 }
 
 fn stays(node: &v1::NodeInfo) -> bool {
@@ -250,6 +280,10 @@ pub(crate) mod tests {
         };
         assert_eq!(said(&status).unwrap(), "About 62.00 GiB of files can still be stored, with 2 copies.");
         assert_eq!(said(&v1::ClusterStatusResponse { default_redundancy: None, ..status.clone() }), None);
+        // Puts go on with `min_ack` replicas, so "no space" would be false.
+        let mut degraded = cluster("a64 b64 c64", "3");
+        degraded.nodes[2].set_state(v1::NodeState::Down);
+        assert_eq!(said(&degraded), None);
         status.nodes[1].free = None;
         assert_eq!(said(&status), None);
     }
@@ -274,5 +308,11 @@ pub(crate) mod tests {
         let mut folders = machine(7, "3");
         folders.nodes.iter_mut().for_each(|node| node.device = "sda".into());
         assert_eq!(suggested(&folders), "-");
+        // Three copies survive two of three machines, and 3+2 only one.
+        assert_eq!(suggested(&cluster("a60 a60 b60 b60 c60 c60", "3")), "-");
+        let mut machines = cluster("a60 b60 c60 d60 e60 f60 g60", "3");
+        assert_eq!(suggested(&machines), "4+2");
+        machines.nodes[0].zone = "annex".into();
+        assert_eq!(suggested(&machines), "-");
     }
 }

@@ -122,7 +122,7 @@ fn really_stored(nodes: &[v1::NodeInfo], policy: v1::Policy, seed: u64) -> u64 {
 /// What the status says and what the nodes take, in MiB.
 fn said_and_stored(nodes: Vec<v1::NodeInfo>, policy: v1::Policy, seed: u64) -> (u64, u64) {
     let status = v1::ClusterStatusResponse { nodes, default_redundancy: Some(policy), ..Default::default() };
-    let said = cluster_health::report_of(&status).storable.unwrap().bytes;
+    let said = cluster_health::report_of(&status).storable.map_or(0, |space| space.bytes);
     (said / MIB, really_stored(&status.nodes, policy, seed) / MIB)
 }
 
