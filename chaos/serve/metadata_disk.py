@@ -170,10 +170,21 @@ def lost() -> None:
     await_members("s")
     server.stop()
 
-    run("umount", "s")
+    pull("s")
     server = restore(f"a b c {backup}", ledger)
     await_members("abc")
     server.says("Any one disk may die").stop()
+
+
+def back_after_restore_elsewhere() -> None:
+    machine("abs")
+    server = start(f"a b {ONE}")
+    put(Ledger("a"))
+    server.stop()
+    pull("s")
+    dfsctl("serve a b --restore a/metadata/backup")
+    put_in_again("s")
+    start(f"a b {ONE}").says(f"{at('s')} has the metadata from before the restore").stop()
 
 
 def backup_disk_fails() -> None:
@@ -303,5 +314,12 @@ def every_disk_lost() -> None:
 
 
 run_cases(
-    misnamed, lost, backup_disk_fails, two_and_three, added_to_one_member, added_to_three_members, every_disk_lost
+    misnamed,
+    lost,
+    back_after_restore_elsewhere,
+    backup_disk_fails,
+    two_and_three,
+    added_to_one_member,
+    added_to_three_members,
+    every_disk_lost,
 )

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use server_kit::device::backing_of;
 
+use super::disk::Disk;
 use super::instance::Instance;
 use super::manifest::{DiskRecord, Label, Manifest, MemberState, is_metadata_disk};
 use crate::CliError;
@@ -147,6 +148,13 @@ impl Instance {
     pub fn left_out_metadata_disks(&self) -> Vec<u32> {
         let missing = self.missing_disks().filter(|(number, _)| is_metadata_disk(*number));
         missing.filter(|(_, record)| !self.paths.contains(&record.path)).map(|(number, _)| number).collect()
+    }
+
+    /// Whether a metadata disk that a restore has left out is back while the recovery is open.
+    pub fn has_metadata_from_before_restore(&self, number: u32) -> bool {
+        is_metadata_disk(number)
+            && self.manifest.restored_from.is_some()
+            && self.disks.get(&number).is_some_and(Disk::has_member_data)
     }
 
     /// A restore must not go onto a data disk only because the new metadata disk is not mounted.
