@@ -33,6 +33,7 @@ pub use dfs_types::Step;
 pub use finding::{Finding, IntoSteps, Severity};
 pub use history::{FindingHistory, Observation};
 pub use lost_chunks::unreadable_chunks;
+pub use metadata_spreading::METADATA_DISK_VARIABLE;
 pub use ok_to_stop::ok_to_stop;
 pub use remedy::{Condition, Remedy};
 pub use repair::{OUTAGE_REPAIR_DELAYS, RepairActivity, is_outage};

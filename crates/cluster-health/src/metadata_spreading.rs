@@ -4,15 +4,19 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 
-use crate::{Finding, Remedy, Setup, backups};
+use crate::{Finding, HealthFacts, Remedy, Setup, backups};
 
-pub(crate) fn finding(status: &v1::ClusterStatusResponse) -> Option<Finding> {
+/// `dfsctl serve` sets it for a member on a `--metadata-disk`. Such a member may stay the only one, however many data disks there are.
+pub const METADATA_DISK_VARIABLE: &str = "DFSCTL_ON_METADATA_DISK";
+
+pub(crate) fn finding(status: &v1::ClusterStatusResponse, facts: &HealthFacts) -> Option<Finding> {
     let voters = status.members.iter().filter(|member| member.voter).count();
     let has_learner = status.members.iter().any(|member| !member.voter && member.reachable);
     let lacks_backup = status.backups.as_ref().is_some_and(|backups| backups.is_recorded)
         && backups::elsewhere(status).all(|record| record.success_unix_ms == 0);
     let message = match (voters, served_disks(status)) {
         (..3, _) if has_learner => "a metadata server has joined, and does not have the metadata yet",
+        _ if facts.leads_from_metadata_disk => return None,
         (1, 3..) => "disks have joined, and the metadata is not on three of them yet",
         (1, 2) if lacks_backup && status.files > 0 => "the metadata has no backup on the second disk yet",
         _ => return None,
@@ -47,6 +51,10 @@ mod tests {
 
     /// `v` is a voter and `l` a learner. Each letter of `devices` is a chunk server.
     fn is_found(members: &str, devices: &str, supervisor: &str) -> bool {
+        finding(&cluster(members, devices, supervisor), &HealthFacts::default()).is_some()
+    }
+
+    fn cluster(members: &str, devices: &str, supervisor: &str) -> v1::ClusterStatusResponse {
         let mut status = joined(&["main"]);
         let (member, node) = (status.members.remove(0), status.nodes.remove(0));
         let member =
@@ -56,7 +64,15 @@ mod tests {
             devices.chars().map(|device| v1::NodeInfo { device: device.into(), ..node.clone() }).collect();
         status.backups = Some(v1::BackupStatus { is_recorded: true, ..Default::default() });
         status.files = 1;
-        finding(&status).is_some()
+        status
+    }
+
+    /// The finding never ended, and `cluster check` failed for good.
+    #[test]
+    fn a_single_metadata_disk_waits_for_no_other_member() {
+        let facts = HealthFacts { leads_from_metadata_disk: true, ..Default::default() };
+        assert!(finding(&cluster("v", "xyz", "serve"), &facts).is_none());
+        assert!(finding(&cluster("vl", "xyz", "serve"), &facts).is_some());
     }
 
     #[test]

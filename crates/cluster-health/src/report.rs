@@ -17,6 +17,8 @@ pub struct HealthFacts {
     pub host_names: HostNames,
     /// By name, of the members that have named one.
     pub member_devices: BTreeMap<String, String>,
+    /// Whether the leader runs with [`crate::METADATA_DISK_VARIABLE`].
+    pub leads_from_metadata_disk: bool,
     pub repair: RepairActivity,
     /// When the metadata was restored from a backup, if that was its last recovery.
     pub restored_unix_ms: Option<u64>,
@@ -56,7 +58,7 @@ pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, 
     found.extend(cluster::findings(status));
     found.extend(repair::of_outage(status, facts.repair));
     found.extend(copies::rising(status));
-    found.extend(metadata_spreading::finding(status));
+    found.extend(metadata_spreading::finding(status, facts));
     let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
     restricted.extend(copies::unwritable(status, &facts.unwritable_buckets));
     restricted.extend(cluster::of_workers(&facts.workers));

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use cluster_health::METADATA_DISK_VARIABLE;
 use dfs_client::v1::ServerRole;
 use dfs_types::NodeId;
 use futures::future::join_all;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, timeout};
 use super::disk::{Disk, LABEL};
 use super::instance::Instance;
 use super::kit::{MASTER_KEY, key_command};
-use super::manifest::{LocalServer, Phase};
+use super::manifest::{LocalServer, Phase, is_metadata_disk};
 use super::network::LOOPBACK;
 use super::{metadata_disks, minio_variables, variable, variables};
 use crate::CliError;
@@ -119,6 +120,8 @@ impl Instance {
         for (name, value) in defaults.chain(sockets.map(|dir| ("DFS_SOCKET_DIR", dir.into()))).chain(memory) {
             changes.extend(variable(name).is_none().then(|| (name.to_owned(), Some(value))));
         }
+        let is_on_metadata_disk = server.disk.is_some_and(is_metadata_disk);
+        changes.push((METADATA_DISK_VARIABLE.to_owned(), is_on_metadata_disk.then(|| "1".into())));
         if server.role == ServerRole::Gateway {
             changes.extend(minio_variables::translated(&|name| std::env::var_os(name)));
         }

@@ -65,6 +65,7 @@ impl Session {
                 workers: notes.workers.clone(),
                 host_names: notes.member_hosts.clone(),
                 member_devices: notes.member_devices.clone(),
+                leads_from_metadata_disk: std::env::var_os(cluster_health::METADATA_DISK_VARIABLE).is_some(),
                 ..Default::default()
             }
         };
