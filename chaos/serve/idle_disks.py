@@ -183,7 +183,11 @@ def time_outlasts_the_leader_and_a_restart() -> None:
     stopwatch, leader = Stopwatch(), dfsctl_json("cluster status")["leader"]
     time.sleep(SETTLE_SECONDS + 1)
     killed, pid = time.monotonic(), servers()[leader]
+    # Restarted at once, the leader would lead again, without the time that it had counted.
+    server.process.send_signal(signal.SIGSTOP)
     os.kill(pid, signal.SIGKILL)
+    until("another leader", lambda: dfsctl_json("cluster status", code=None).get("leader", leader) != leader)
+    server.process.send_signal(signal.SIGCONT)
     until("the member's return", lambda: servers().get(leader, pid) != pid and len(voters()) == 3)
     ends_idle.must_have_ended()
     stopwatch.must_have_counted(killed)
