@@ -171,14 +171,15 @@ fn a_cold_read_delays_no_other_call() {
 #[test]
 fn compaction_of_a_cold_segment_delays_no_other_call() {
     // Small chunks are moved, and large ones punched.
-    for (length, removed) in [(KIB, 1), (300 * KIB, 0)] {
+    for (length, is_punched) in [(KIB, false), (300 * KIB, true)] {
         let filled = Filled::new(2, 4, length);
         let store = filled.open();
         for key in &filled.keys[..2] {
             store.delete_below(key, Position(2)).unwrap();
         }
         let done = filled.while_opening(false, || store.compact(), || all_calls(&filled, &store));
-        assert_eq!(done.unwrap().segments_removed, removed);
+        assert!(done.unwrap().bytes_freed > 0);
+        assert_eq!(store.core.punches.load(Ordering::SeqCst) > 0, is_punched);
     }
 }
 

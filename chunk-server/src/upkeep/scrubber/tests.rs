@@ -180,6 +180,7 @@ async fn a_sweep_that_follows_a_pass_by_key_claims_nothing_before_its_end() {
     let started = machine.clock.unix_millis();
     assert_eq!((verified(state), state.chunks, quarantined()), ([1].into(), 8, 8));
     assert!(state.progress().cursor.is_some(), "the console shows no pass");
+    scrubber.save().await;
     drop(scrubber);
     let state = machine.unit(&mut machine.start_with(store.clone(), 1)).await;
     assert_eq!((verified(state), state.is_in_pass(), quarantined()), ([started].into(), false, 12));

@@ -172,7 +172,7 @@ mod tests {
             ..Default::default()
         };
         let findings = [finding(false), finding(true), finding(true)];
-        assert_eq!(text(&findings[..2]), "a\\nb [x]\n  c\nwarning: a\\nb [x]\n  c");
+        assert_eq!(text(&findings[..2]), "a\\nb [x]\n  c\nwarning: a\\nb [x]\n  as above");
         assert_eq!(summary(&findings), "1 problem, 2 warnings");
     }
 }
