@@ -77,6 +77,8 @@ impl Instance {
 
     pub fn begin_restore(&mut self, source: &Source<'_>) -> Result<(), CliError> {
         let position = source.backup.position;
+        // The member of a retired disk would pass for one on another machine.
+        let remote = self.manifest.remote_members().next().cloned();
         // No command could remove them later, because the restored cluster does not have their members.
         for number in self.left_out_metadata_disks() {
             self.manifest.retire_metadata_disk(number);
@@ -94,7 +96,7 @@ impl Instance {
             }
             Phase::Founding | Phase::Running => {}
         }
-        if let Some(address) = self.manifest.remote_members().next() {
+        if let Some(address) = remote {
             return Err(conflict(format!(
                 "nothing was restored, because the cluster has a member at {address}"
             ))
