@@ -139,8 +139,8 @@ impl Instance {
         for (number, mut member) in own {
             let (name, address) = (&member.name, self.manifest.address(member.port));
             let entries: Vec<_> = listed.iter().filter(|entry| entry.name == *name).collect();
-            let is_voter =
-                matches!(entries[..], [one] if one.voter && one.reachable && one.address == address);
+            let votes = |entry: &v1::Member| entry.voter && entry.reachable && entry.address == address;
+            let is_voter = matches!(entries[..], [one] if votes(one));
             if entries.is_empty() && member.state == MemberState::Voter {
                 // A recovery goes on from one member, and leaves the others out without retiring them.
                 let is_left_out = self.manifest.remote_members().next().is_none()
@@ -163,7 +163,12 @@ impl Instance {
                     Err(error) if error.code == ErrorCode::FailedPrecondition => {
                         self.report_own_history(number, error)
                     }
-                    added => outcome = added.and(outcome),
+                    Err(error) => outcome = Err(error),
+                    // At once: a member that an operator removes before the next round would be added again.
+                    Ok(added) if added.members.iter().any(|entry| entry.name == *name && votes(entry)) => {
+                        member.state = MemberState::Voter;
+                    }
+                    Ok(_) => {}
                 }
                 outcome = outcome.map(|_| false);
             }
