@@ -30,6 +30,7 @@ These are all the leniencies:
 - A new file is synced before another client uses its name or removes its folder, and in a folder without a marker at
   once. Until then the listings of others may lack it. A handle whose last change is a truncation syncs before it
   closes.
+- A mkdir or a symlink may give ESTALE once, and is then repeated. The kernel may have an old folder under its path.
 - A copy_file_range from a handle that may give ESTALE is left out, and so is what dfsctl would refuse or merge.
 - A mount reads the change feed before each step that follows one of another client, until it gets the step `hurry`.
 

@@ -3,6 +3,8 @@
 A place is a directory's descriptor, or None, and a path. A content is a tuple of tokens, one for each block.
 """
 
+import contextlib
+import errno
 import os
 import stat
 
@@ -107,8 +109,21 @@ def unlink(place):
     os.unlink(place[1], dir_fd=place[0])
 
 
+def repeated_if_stale(create, place):
+    """Linux repeats mkdir and symlink after ESTALE, but not after one from its lookup of the new name."""
+    try:
+        create()
+    except OSError as error:
+        if error.errno != errno.ESTALE:
+            raise
+        # Linux does repeat this call, and looks the folders up again for it.
+        with contextlib.suppress(OSError):
+            os.lstat(place[1], dir_fd=place[0])
+        create()
+
+
 def mkdir(place):
-    os.mkdir(place[1], dir_fd=place[0])
+    repeated_if_stale(lambda: os.mkdir(place[1], dir_fd=place[0]), place)
 
 
 def rmdir(place):
@@ -116,7 +131,7 @@ def rmdir(place):
 
 
 def symlink(place, target):
-    os.symlink(target, place[1], dir_fd=place[0])
+    repeated_if_stale(lambda: os.symlink(target, place[1], dir_fd=place[0]), place)
 
 
 def chmod(place, mode):
