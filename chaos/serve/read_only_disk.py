@@ -69,6 +69,8 @@ def only_member(*disks: str) -> None:
     ledger.verify()
     assert ledger.s3.list_objects_v2(Bucket=BUCKET)["KeyCount"] == len(ledger.keys) + 1
     assert READ_ONLY in dfsctl("cluster check", code=None).stderr
+    status = dfsctl_json("cluster status")
+    assert "member_read_only" in [finding["code"] for finding in status["findings"]] and not status["storable"], status
     assert servers()["main-meta"] == pids["main-meta"]
     server.stop()
 
@@ -86,6 +88,29 @@ def one_disk() -> None:
 
 def two_disks() -> None:
     only_member("x", "y")
+
+
+def metadata_disk() -> None:
+    """Its last backup fails, so a restore would lose files that a copy of the disk keeps."""
+    for disk in "ps":
+        insert(disk)
+    server = serve("p", "--metadata-disk", "s")
+    ledger = fill("p")
+    go_read_only("s")
+    error_of_delete(ledger)
+    server.says(READ_ONLY).stop()
+    copy = f"copy all of {Path('s').absolute()} to a new disk with `cp -a`"
+    assert "a restore would lose it" in server.log.read_text() and copy in server.log.read_text()
+    refusal = dfsctl("serve p --metadata-disk s", code=1, timeout=60).stderr
+    assert copy in refusal, refusal
+
+    run("cp", "-a", "s", "s.copy")
+    unmount("s")
+    insert("s")
+    run("cp", "-a", "s.copy/metadata", "s")
+    server = serve("p", "--metadata-disk", "s")
+    ledger.verify()
+    server.stop()
 
 
 def three_disks() -> None:
@@ -113,4 +138,4 @@ def disk_states() -> dict[str, str]:
     return {node["node_id"]: node["disk_state"] for node in dfsctl_json("node ls", code=None).get("nodes", [])}
 
 
-run_cases(one_disk, two_disks, three_disks)
+run_cases(one_disk, two_disks, metadata_disk, three_disks)

@@ -19,6 +19,8 @@ pub struct HealthFacts {
     pub member_devices: BTreeMap<String, String>,
     /// Whether the leader runs with [`crate::METADATA_DISK_VARIABLE`].
     pub leads_from_metadata_disk: bool,
+    /// The only member serves reads from a disk that has become read-only.
+    pub is_leader_read_only: bool,
     pub repair: RepairActivity,
     /// When the metadata was restored from a backup, if that was its last recovery.
     pub restored_unix_ms: Option<u64>,
@@ -52,6 +54,7 @@ pub fn evaluate(
 /// In the order of the report.
 pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, now_ms: u64) -> Vec<Finding> {
     let mut found = servers::findings(status);
+    found.extend(facts.is_leader_read_only.then(|| servers::of_read_only_member(&status.leader)));
     let nodes = facts.unregistered_nodes.clone();
     found.extend(servers::findings(&v1::ClusterStatusResponse { nodes, ..Default::default() }));
     found.extend(lost_chunks::findings(status));
@@ -101,7 +104,7 @@ pub(crate) fn report(
     };
     let setup = Setup::of(status);
     let worded = |finding: Finding| finding.worded_for(&setup);
-    let storable = storable::by_default(status);
+    let storable = storable::by_default(status).filter(|_| !facts.is_leader_read_only);
     v1::HealthReport {
         storable,
         storable_with_code: storable.and_then(|by_default| storable::with_code(status, &by_default)),

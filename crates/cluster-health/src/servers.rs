@@ -16,6 +16,16 @@ pub(crate) fn findings(status: &v1::ClusterStatusResponse) -> Vec<Finding> {
     members.chain(nodes).chain(of_full_nodes(status)).chain(gateways).collect()
 }
 
+pub(crate) fn of_read_only_member(name: &str) -> Finding {
+    let message = format!(
+        "the disk of {name}, the only metadata server, is read-only: nothing can be changed, and the states of chunk servers are not \
+         updated"
+    );
+    let remedy = "files can be read until that server stops, so copy what you need first. Then repair the file system, or copy the \
+                  whole disk to a new one";
+    Finding::problem("member_read_only", message, remedy).about(name)
+}
+
 pub fn distrust_remedy(name: &str) -> String {
     format!("`dfsctl node drain {name}`, or remove the cause and `dfsctl node trust {name}`")
 }

@@ -28,6 +28,7 @@ use super::disk::Disk;
 use super::files::make_folder;
 use super::instance::Instance;
 use super::processes::MEMBER_RESERVE_BYTES;
+use crate::format;
 use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
 
 const DAILY: Duration = Duration::from_secs(86_400);
@@ -153,9 +154,34 @@ impl Instance {
             let _ = task.await;
         }
         self.begin_backup(number, period, Instant::now() + DAILY, None);
-        if let Some(last) = self.backup.take() {
-            let _ = last.task.await;
+        let Some(last) = self.backup.take() else { return };
+        let _ = last.task.await;
+        let mut members = self.manifest.own_members().filter_map(|(number, _)| self.disks.get(&number));
+        if let (true, Some(disk), None) =
+            (last.has_failed.load(Ordering::Relaxed), members.next(), members.next())
+        {
+            let since =
+                self.newest_backup(|_| true).map(|(backup, _)| format::printable(&backup.taken).to_string());
+            self.output.warning(format!(
+                "only {} has the metadata{}, and a restore would lose it. {}",
+                disk.path.display(),
+                since.map_or(String::new(), |since| format!(" that was written since {since}")),
+                way_off_failing_disk(&disk.path)
+            ));
         }
+    }
+
+    /// A first backup is a whole copy, and one that fails half-way keeps the reserve that the chunk server needs for compaction.
+    fn lacks_space_for_backup(&self, target: u32) -> bool {
+        let source = match self.manifest.disks[&target].active_member() {
+            Some(_) => Some(target),
+            None if self.backup_on(target).is_some() => None,
+            None => self.manifest.own_members().map(|(number, _)| number).next(),
+        };
+        let source = source.and_then(|number| self.disks.get(&number));
+        source.is_some_and(|disk| {
+            !has_space_for_backup(&disk.pinned("member"), &self.disks[&target].pinned(""))
+        })
     }
 
     fn begin_backup(
@@ -186,14 +212,13 @@ impl Instance {
         let mut command = Command::from(command);
         let has_failed = Arc::new(AtomicBool::new(false));
         let failure = has_failed.clone();
-        let member = self.manifest.disks[&number].active_member().map(|_| disk.pinned("member"));
-        let crowded = member.filter(|member| !has_space_for_backup(member)).map(|_| disk.path.clone());
+        let crowded = self.lacks_space_for_backup(number).then(|| disk.path.clone());
         let task = tokio::spawn(async move {
             if let Some(path) = crowded {
                 failure.store(true, Ordering::Relaxed);
                 output.warning(format!(
-                    "the metadata is not backed up to {}, because its metadata server needs the space that is left: \
-                     free some space there",
+                    "the metadata is not backed up to {}, because its servers need the space that is left: free some space \
+                     there",
                     path.display()
                 ));
             } else if !command.kill_on_drop(true).status().await.is_ok_and(|status| status.success()) {
@@ -218,15 +243,24 @@ impl Instance {
     }
 }
 
+/// For the disk of the only member.
+pub(super) fn way_off_failing_disk(disk: &Path) -> String {
+    format!(
+        "If that disk is failing, repair its file system, or copy all of {} to a new disk with `cp -a` and mount that in its place. \
+         A copy loses nothing",
+        disk.display()
+    )
+}
+
 /// Also if that is not known.
 fn is_in_recovery(status: Option<&v1::ClusterStatusResponse>) -> bool {
     status.is_none_or(|status| status.recovery.is_some())
 }
 
-/// Whether a copy of this member's state fits on its own disk, and leaves its reserve. A member that runs out of space in a
+/// Whether a copy of this member's state fits on the disk of `target`, and leaves a member's reserve. A member that runs out of space in a
 /// flush ends. If the disk cannot be asked, the backup itself reports what is wrong.
-fn has_space_for_backup(member: &Path) -> bool {
-    let Ok(space) = rustix::fs::statvfs(member) else { return true };
+fn has_space_for_backup(member: &Path, target: &Path) -> bool {
+    let Ok(space) = rustix::fs::statvfs(target) else { return true };
     // The state is one database, in a folder of its own.
     let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
     let files = entries(member.join("state")).flat_map(|database| entries(database.path()));
@@ -244,10 +278,10 @@ mod tests {
         let member = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(member.path().join("state/db-1")).unwrap();
         let table = std::fs::File::create(member.path().join("state/db-1/000001.sst")).unwrap();
-        assert!(has_space_for_backup(member.path()));
+        assert!(has_space_for_backup(member.path(), member.path()));
         // The file is sparse.
         let space = rustix::fs::statvfs(member.path()).unwrap();
         table.set_len(space.f_blocks * space.f_frsize).unwrap();
-        assert!(!has_space_for_backup(member.path()));
+        assert!(!has_space_for_backup(member.path(), member.path()));
     }
 }

@@ -110,6 +110,12 @@ impl Disk {
         self.root.path().join("IDENTITY").exists()
     }
 
+    /// By a file that is opened for writing, because the mount flags of ext4 may not show it.
+    pub fn is_read_only(&self) -> bool {
+        let opened = File::options().write(true).open(self.pinned(LABEL));
+        opened.is_err_and(|error| error.kind() == std::io::ErrorKind::ReadOnlyFilesystem)
+    }
+
     pub fn has_member_data(&self) -> bool {
         self.pinned("member/identity").exists()
     }

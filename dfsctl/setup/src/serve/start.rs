@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use transport::probe::own_address;
 use transport::{Dialer, Expect, Role, Tls};
 
+use super::backup::way_off_failing_disk;
 use super::default_code;
 use super::files::{CA_PLACEHOLDER, ca_line};
 use super::first_buckets::FirstBuckets;
@@ -267,8 +268,13 @@ impl Instance {
             Some(ending)
                 if needs_all || (endings.iter().all(Option::is_some) && !self.manifest.has_peers) =>
             {
-                Err(CliError::failed(format!("the start failed: {ending}"))
-                    .with_hint("its own message is above"))
+                let members = self.manifest.own_members().filter_map(|(number, _)| self.disks.get(&number));
+                let read_only =
+                    members.filter(|_| role == ServerRole::Metadata).find(|disk| disk.is_read_only());
+                let hint = read_only.map_or("its own message is above".to_owned(), |disk| {
+                    format!("{} is read-only. {}", disk.path.display(), way_off_failing_disk(&disk.path))
+                });
+                Err(CliError::failed(format!("the start failed: {ending}")).with_hint(hint))
             }
             _ => Ok(()),
         }

@@ -218,7 +218,7 @@ impl Operations {
         let or_stop = if is_alone { "" } else { ", or stop the server, and another one takes over" };
         let message = format!(
             "the audit log of metadata server {name} cannot be written, so nothing is done for administrators: \
-             give its disk more room{or_stop}"
+             give its disk more room, or repair the disk if it has become read-only{or_stop}"
         );
         DfsError::new(ErrorCode::NoSpace, message)
     }

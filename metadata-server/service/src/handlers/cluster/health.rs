@@ -66,6 +66,7 @@ impl Session {
                 host_names: notes.member_hosts.clone(),
                 member_devices: notes.member_devices.clone(),
                 leads_from_metadata_disk: std::env::var_os(cluster_health::METADATA_DISK_VARIABLE).is_some(),
+                is_leader_read_only: self.parts().consensus.is_read_only(),
                 ..Default::default()
             }
         };
