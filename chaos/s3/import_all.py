@@ -401,6 +401,17 @@ def a_user_whose_keys_were_revoked_does_not_return():
     assert users() == before
     refused("InvalidAccessKeyId", client(GATEWAY_FILE, "leaked").get_object, Bucket="logs", Key="ann/file")
 
+    # MinIO's root has no key of its own here.
+    root = ROOT["AWS_ACCESS_KEY_ID"]
+    (here,) = [name for name in before if "root-app" in dfsctl(f"s3key ls --user {name}", code=None).stdout]
+    for key in ("root-app", "root-narrow"):
+        dfsctl(f"s3key revoke {key} --user {here}")
+    mc("admin", "user", "svcacct", "add", "old", root, "--access-key", "a-root", "--secret-key", secret("a-root"))
+    export_again()
+    assert sorted(left_out(report_of("finish --yes", code=1))) == sorted(["user picky", f"user {root}"])
+    assert users() == before
+    refused("InvalidAccessKeyId", client(GATEWAY_FILE, "a-root").get_object, Bucket="logs", Key="ann/file")
+
 
 class TakeName(Rule):
     """Between the plan and the copy of `raced`, eve makes a bucket of that name."""

@@ -219,6 +219,8 @@ fn name_lost_user(user: &PlannedUser, keys: usize, remarks: &mut Remarks) {
 
 async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
     let count = user.account.keys.len();
+    // MinIO's root has none, so any of its keys tells that it was here.
+    let has_own_key = user.account.keys.iter().any(|key| key.access_key == user.account.source);
     for key in std::mem::take(&mut user.account.keys) {
         if key.exists {
             if key.replaces_policy {
@@ -245,9 +247,10 @@ async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks
             Ok(_) => user.account.keys.push(key),
             Err(error) if error.code == ErrorCode::AlreadyExists => {
                 remarks.note(what, ENDED_HERE);
-                // A user's own key is its first, so no other has been made yet.
-                if user.here.is_none() && key.access_key == user.account.source {
+                if user.here.is_none() && (!has_own_key || key.access_key == user.account.source) {
                     name_lost_user(user, count, remarks);
+                    // Those that were made go with the new user.
+                    user.account.keys.clear();
                     break;
                 }
             }

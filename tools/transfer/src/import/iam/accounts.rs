@@ -41,7 +41,7 @@ pub struct KeyPair {
     pub ended: Option<&'static str>,
     /// An earlier run has imported it.
     pub exists: bool,
-    /// It has another policy here, which limits the rights that its user has until the run has changed those.
+    /// It allows nothing until the run has changed the rights of its user, which may be too wide meanwhile.
     pub replaces_policy: bool,
 }
 

@@ -105,6 +105,7 @@ impl IamPlan {
             user.attachments =
                 Attachments::plan(&sources, holder, may_add, &mut planner.policies, planner.remarks);
         }
+        plan.suspend_keys_of_late_losers();
         planner.policies.complete(planner.remarks);
         planner.name_what_has_ended(export, &plan);
         plan.policies = planner.policies.planned.into_values().collect();
@@ -114,6 +115,18 @@ impl IamPlan {
             plan.other_users.remove(&user.name);
         }
         plan
+    }
+
+    /// A policy or group that goes last can gain an Allow in the same run, which the user never had at the source.
+    fn suspend_keys_of_late_losers(&mut self) {
+        let loses_late = |user: &PlannedUser| {
+            !user.leaves_last.is_empty()
+                || self.attachments_of(user).any(|one| one.detach.len() > one.detach_first.len())
+        };
+        let suspended: Vec<bool> = self.users.iter().map(loses_late).collect();
+        for (user, is_suspended) in self.users.iter_mut().zip(suspended) {
+            user.account.keys.iter_mut().for_each(|key| key.replaces_policy |= is_suspended && key.exists);
+        }
     }
 
     /// What the user has at the source, also through groups.

@@ -281,7 +281,10 @@ fn a_policy_does_not_stay_for_its_deny_if_it_gains_an_allow() {
     files["user_mappings"] = json!({});
     assert_eq!(changes(&plan(&files, &here).0.users[0].attachments), "");
     files["policies"]["p"] = policy(&["Allow * *"]);
-    assert_eq!(changes(&plan(&files, &here).0.users[0].attachments), "-p");
+    let user = plan(&files, &here).0.users.remove(0);
+    assert_eq!(changes(&user.attachments), "-p");
+    // The wider document is stored while she still has the policy.
+    assert!(user.account.keys[0].replaces_policy);
 }
 
 #[test]
