@@ -67,7 +67,8 @@ function busyDay() {
 await journey({
   async "setup: a bucket with chunks"() {
     await dfsctl("bucket", "create", "data");
-    await dfsctl("put", localFile("data", randomBytes(12 << 20)), "dfs://data/");
+    // More for each node than the scrub reads in one unit, or no pass would be seen under way.
+    await dfsctl("put", localFile("data", randomBytes(32 << 20)), "dfs://data/");
   },
 
   async "the mark leads to the findings, and other users see neither"() {
