@@ -184,7 +184,8 @@ def back_after_restore_elsewhere() -> None:
     pull("s")
     dfsctl("serve a b --restore a/metadata/backup")
     put_in_again("s")
-    start(f"a b {ONE}").says(f"{at('s')} has the metadata from before the restore").stop()
+    for line in ("a b", f"a b {ONE}"):
+        start(line).says(f"{at('s')} has the metadata from before the restore").stop()
 
 
 def backup_disk_fails() -> None:

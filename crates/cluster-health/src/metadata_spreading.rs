@@ -16,6 +16,9 @@ pub(crate) fn finding(status: &v1::ClusterStatusResponse, facts: &HealthFacts) -
         && backups::elsewhere(status).all(|record| record.success_unix_ms == 0);
     let message = match (voters, served_disks(status)) {
         (..3, _) if has_learner => "a metadata server has joined, and does not have the metadata yet",
+        (1, 2..) if facts.leads_from_metadata_disk && lacks_backup && status.files > 0 => {
+            "the metadata has no backup on a data disk yet"
+        }
         _ if facts.leads_from_metadata_disk => return None,
         (1, 3..) => "disks have joined, and the metadata is not on three of them yet",
         (1, 2) if lacks_backup && status.files > 0 => "the metadata has no backup on the second disk yet",
@@ -71,7 +74,11 @@ mod tests {
     #[test]
     fn a_single_metadata_disk_waits_for_no_other_member() {
         let facts = HealthFacts { leads_from_metadata_disk: true, ..Default::default() };
-        assert!(finding(&cluster("v", "xyz", "serve"), &facts).is_none());
+        let mut status = cluster("v", "xyz", "serve");
+        assert!(finding(&status, &facts).is_some_and(|finding| finding.message.contains("no backup")));
+        let record = v1::BackupRecord { success_unix_ms: 1, ..Default::default() };
+        status.backups.as_mut().unwrap().records.push(record);
+        assert!(finding(&status, &facts).is_none());
         assert!(finding(&cluster("vl", "xyz", "serve"), &facts).is_some());
     }
 

@@ -9,7 +9,7 @@ mod beside_ssd;
 
 use std::fs::File;
 use std::os::unix::process::CommandExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -157,8 +157,9 @@ impl Instance {
         let Some(last) = self.backup.take() else { return };
         let _ = last.task.await;
         let mut members = self.manifest.own_members().filter_map(|(number, _)| self.disks.get(&number));
-        if let (true, Some(disk), None) =
-            (last.has_failed.load(Ordering::Relaxed), members.next(), members.next())
+        if last.has_failed.load(Ordering::Relaxed)
+            && self.manifest.remote_members().next().is_none()
+            && let (Some(disk), None) = (members.next(), members.next())
         {
             let since =
                 self.newest_backup(|_| true).map(|(backup, _)| format::printable(&backup.taken).to_string());
@@ -173,15 +174,15 @@ impl Instance {
 
     /// A first backup is a whole copy, and one that fails half-way keeps the reserve that the chunk server needs for compaction.
     fn lacks_space_for_backup(&self, target: u32) -> bool {
-        let source = match self.manifest.disks[&target].active_member() {
-            Some(_) => Some(target),
-            None if self.backup_on(target).is_some() => None,
-            None => self.manifest.own_members().map(|(number, _)| number).next(),
-        };
-        let source = source.and_then(|number| self.disks.get(&number));
-        source.is_some_and(|disk| {
-            !has_space_for_backup(&disk.pinned("member"), &self.disks[&target].pinned(""))
-        })
+        let disk = &self.disks[&target];
+        if self.manifest.disks[&target].active_member().is_some() {
+            return !has_space_for(state_bytes(&disk.pinned("member")), &disk.pinned(""));
+        }
+        let source = self.manifest.own_members().find_map(|(number, _)| self.disks.get(&number));
+        let Some(source) = source.filter(|_| self.backup_on(target).is_none()) else { return false };
+        // The run reuses the files of an interrupted or damaged backup.
+        let fetched = bytes_in(&disk.pinned("backup/files"));
+        !has_space_for(state_bytes(&source.pinned("member")).saturating_sub(fetched), &disk.pinned(""))
     }
 
     fn begin_backup(
@@ -247,7 +248,7 @@ impl Instance {
 pub(super) fn way_off_failing_disk(disk: &Path) -> String {
     format!(
         "If that disk is failing, repair its file system, or copy all of {} to a new disk with `cp -a` and mount that in its place. \
-         A copy loses nothing",
+         A copy without errors loses nothing. Keep the old disk until the server has started",
         disk.display()
     )
 }
@@ -257,16 +258,23 @@ fn is_in_recovery(status: Option<&v1::ClusterStatusResponse>) -> bool {
     status.is_none_or(|status| status.recovery.is_some())
 }
 
-/// Whether a copy of this member's state fits on the disk of `target`, and leaves a member's reserve. A member that runs out of space in a
-/// flush ends. If the disk cannot be asked, the backup itself reports what is wrong.
-fn has_space_for_backup(member: &Path, target: &Path) -> bool {
-    let Ok(space) = rustix::fs::statvfs(target) else { return true };
-    // The state is one database, in a folder of its own.
-    let entries = |folder: PathBuf| std::fs::read_dir(folder).into_iter().flatten().flatten();
-    let files = entries(member.join("state")).flat_map(|database| entries(database.path()));
-    let state: u64 = files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum();
+/// Whether so many bytes fit on this disk, and leave a member's reserve. A member that runs out of space in a flush ends. If the
+/// disk cannot be asked, the backup itself reports what is wrong.
+fn has_space_for(bytes: u64, disk: &Path) -> bool {
+    let Ok(space) = rustix::fs::statvfs(disk) else { return true };
     let reserve = MEMBER_RESERVE_BYTES.min(space.f_blocks * space.f_frsize / 8);
-    space.f_bavail * space.f_frsize >= state + reserve
+    space.f_bavail * space.f_frsize >= bytes + reserve
+}
+
+/// The state is one database, in a folder of its own.
+fn state_bytes(member: &Path) -> u64 {
+    let databases = std::fs::read_dir(member.join("state")).into_iter().flatten().flatten();
+    databases.map(|database| bytes_in(&database.path())).sum()
+}
+
+fn bytes_in(folder: &Path) -> u64 {
+    let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum()
 }
 
 #[cfg(test)]
@@ -278,10 +286,10 @@ mod tests {
         let member = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(member.path().join("state/db-1")).unwrap();
         let table = std::fs::File::create(member.path().join("state/db-1/000001.sst")).unwrap();
-        assert!(has_space_for_backup(member.path(), member.path()));
+        assert!(has_space_for(state_bytes(member.path()), member.path()));
         // The file is sparse.
         let space = rustix::fs::statvfs(member.path()).unwrap();
         table.set_len(space.f_blocks * space.f_frsize).unwrap();
-        assert!(!has_space_for_backup(member.path(), member.path()));
+        assert!(!has_space_for(state_bytes(member.path()), member.path()));
     }
 }

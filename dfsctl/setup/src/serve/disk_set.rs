@@ -190,13 +190,6 @@ impl Instance {
                 (false, false) => Err(conflict(format!("the disk of {name} is missing; it was at {path}")).with_hint(format!(
                     "mount it or an empty one there, and name that folder{option}. `dfsctl machine remove {name}` goes on without it"
                 ))),
-                (true, true) if self.has_metadata_from_before_restore(number) => Err(conflict(format!(
-                    "{path} has the metadata from before the restore, which may name files that the restore has lost"
-                ))
-                .with_hint(
-                    "this server cannot go on from it, because the restore has moved the metadata to another disk. \
-                     `dfsctl cluster end-recovery` deletes the chunks of those files. Keep the folder until you accept that",
-                )),
                 (true, true) if record.has_left() => {
                     Err(conflict(format!("{name} was removed from the cluster: leave {path} out")))
                 }
@@ -207,7 +200,7 @@ impl Instance {
                 }
                 _ => Ok(()),
             };
-            self.report(&format!("lost {number}"), state);
+            self.report(&format!("lost {number}"), self.must_not_have_returned(number).and(state));
         }
     }
 }

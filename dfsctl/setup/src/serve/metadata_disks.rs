@@ -6,13 +6,12 @@ use std::path::{Path, PathBuf};
 
 use server_kit::device::backing_of;
 
-use super::disk::Disk;
 use super::instance::Instance;
-use super::manifest::{DiskRecord, Label, Manifest, MemberState, is_metadata_disk};
+use super::manifest::{DiskRecord, Label, Manifest, MemberState, Phase, is_metadata_disk};
 use crate::CliError;
 use crate::dev::conflict;
 use crate::interrupted::quoted;
-use crate::machine::disk_layout::{FOLDER, MEMBERS};
+use crate::machine::disk_layout::{FOLDER, MEMBERS, member_dir};
 
 pub(super) const VARIABLE: &str = "DFS_SERVE_METADATA_DISKS";
 
@@ -150,11 +149,25 @@ impl Instance {
         missing.filter(|(_, record)| !self.paths.contains(&record.path)).map(|(number, _)| number).collect()
     }
 
-    /// Whether a metadata disk that a restore has left out is back while the recovery is open.
-    pub fn has_metadata_from_before_restore(&self, number: u32) -> bool {
-        is_metadata_disk(number)
-            && self.manifest.restored_from.is_some()
-            && self.disks.get(&number).is_some_and(Disk::has_member_data)
+    /// Fails if a metadata disk that a restore has left out is back before the end of the recovery, whether it is named or not.
+    pub fn must_not_have_returned(&self, number: u32) -> Result<(), CliError> {
+        let record = &self.manifest.disks[&number];
+        let is_recovering = self.manifest.restored_from.is_some() || self.manifest.phase != Phase::Running;
+        let has_metadata = || match self.disks.get(&number) {
+            Some(disk) => disk.has_member_data(),
+            None => {
+                self.has_label_of(&record.path, number) && member_dir(&record.path).join("identity").exists()
+            }
+        };
+        if !(is_metadata_disk(number) && record.removed && is_recovering && has_metadata()) {
+            return Ok(());
+        }
+        let path = record.path.display();
+        Err(conflict(format!("{path} has the metadata from before the restore, which may name files that the restore has lost"))
+            .with_hint(
+                "this server cannot go on from it, because the restore moves the metadata to another disk. `dfsctl cluster \
+                 end-recovery` deletes the chunks of those files. Keep the folder until you accept that",
+            ))
     }
 
     /// A restore must not go onto a data disk only because the new metadata disk is not mounted.
@@ -165,6 +178,9 @@ impl Instance {
                 .any(|(number, record)| record.path == *path && self.disks.contains_key(&number))
         };
         let Some(path) = self.metadata_paths.iter().find(|path| !is_usable(path)) else { return Ok(()) };
+        for (number, _) in self.manifest.disks.iter().filter(|(_, record)| record.path == *path) {
+            self.must_not_have_returned(*number)?;
+        }
         Err(conflict(format!("nothing was restored, because {} cannot take the metadata", path.display())).with_hint(format!(
             "mount an empty disk there. To restore onto a data disk instead, leave it out of --metadata-disk and {VARIABLE}"
         )))

@@ -66,7 +66,7 @@ impl Instance {
         let target = match self.manifest.metadata_disks().next() {
             Some(_) => {
                 ". A metadata disk is named with --metadata-disk. The restore goes onto an empty one that you name, or else \
-                        onto a data disk"
+                        onto a data disk. Only an empty one at the old path lets you go back to the old disk, should it work again"
             }
             None => "",
         };
