@@ -44,7 +44,7 @@ impl BucketCache {
 pub(crate) async fn describe_settled(layout: Option<&DiskLayout>, client: &Client) -> Option<String> {
     let (layout, began) = (layout?, Instant::now());
     while began.elapsed() < SETTLE_LIMIT {
-        if let Some(text) = describe(layout, client, &mut BucketCache::default()).await {
+        if let Some(text) = describe(layout, &[], client, &mut BucketCache::default()).await {
             return Some(text);
         }
         tokio::time::sleep(POLL).await;
@@ -52,9 +52,11 @@ pub(crate) async fn describe_settled(layout: Option<&DiskLayout>, client: &Clien
     Some(UNKNOWN.to_owned())
 }
 
-/// None if the cluster cannot tell now.
+/// None if the cluster cannot tell now. `emptied`: the chunk servers whose disks the caller knows to be empty. The leader counts
+/// their former disks until it misses their heartbeats.
 pub(crate) async fn describe(
     layout: &DiskLayout,
+    emptied: &[String],
     client: &Client,
     cache: &mut BucketCache,
 ) -> Option<String> {
@@ -65,7 +67,7 @@ pub(crate) async fn describe(
     let buckets = &cache.buckets;
     let mut gaps = Vec::from_iter(metadata_gap(layout, &status));
     let is_metadata_safe = gaps.is_empty();
-    gaps.extend(chunk_gaps(&status, buckets, layout.shares_device()));
+    gaps.extend(chunk_gaps(&status, emptied, buckets, layout.shares_device()));
     if gaps.is_empty() {
         return is_counted(&status).then(|| promise(layout) + about_chunks(layout, &status, buckets));
     }
@@ -145,9 +147,17 @@ fn metadata_gap(layout: &DiskLayout, status: &v1::ClusterStatusResponse) -> Opti
 }
 
 /// `by_folder`: each chunk server counts as a disk, whatever its device.
-fn chunk_gaps(status: &v1::ClusterStatusResponse, buckets: &[v1::Bucket], by_folder: bool) -> Vec<String> {
+fn chunk_gaps(
+    status: &v1::ClusterStatusResponse,
+    emptied: &[String],
+    buckets: &[v1::Bucket],
+    by_folder: bool,
+) -> Vec<String> {
     let mut gaps = Vec::new();
-    let silent = status.nodes.iter().filter(|node| !node.is_alive || !node.waits_for.is_empty());
+    let silent = status
+        .nodes
+        .iter()
+        .filter(|node| !node.is_alive || !node.waits_for.is_empty() || emptied.contains(&node.node_id));
     let silent: Vec<&str> = silent.map(|node| node.node_id.as_str()).collect();
     if !silent.is_empty() {
         gaps.push(format!("these chunk servers do not serve: {}", text::names(&silent)));
@@ -221,6 +231,14 @@ mod tests {
         };
         let buckets: Vec<_> = policies.map(|policy| v1::Bucket { policy, ..Default::default() }).collect();
         disks_chunks_survive(&status, &buckets)
+    }
+
+    #[test]
+    fn an_emptied_disk_does_not_count_while_the_leader_takes_its_server_for_alive() {
+        let node = |name: &str| v1::NodeInfo { node_id: name.into(), is_alive: true, ..Default::default() };
+        let status = v1::ClusterStatusResponse { nodes: vec![node("a"), node("b")], ..Default::default() };
+        assert!(chunk_gaps(&status, &[], &[], false).is_empty());
+        assert_eq!(chunk_gaps(&status, &["b".into()], &[], false), ["these chunk servers do not serve: b"]);
     }
 
     #[test]

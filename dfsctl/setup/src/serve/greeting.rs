@@ -169,7 +169,10 @@ impl Instance {
         }
         let backup = self.backup_plan().filter(|_| members.len() == 1).map(|(number, _)| path(number));
         let is_apart = self.manifest.lone_metadata_disk().is_some();
-        protection::describe(&DiskLayout { members, backup, is_apart }, client, &mut self.buckets).await
+        let emptied = self.present_data_disks().filter(|(_, disk)| !disk.has_chunk_store());
+        let emptied: Vec<_> = emptied.map(|(number, _)| self.manifest.node_name(number)).collect();
+        protection::describe(&DiskLayout { members, backup, is_apart }, &emptied, client, &mut self.buckets)
+            .await
     }
 }
 
