@@ -30,7 +30,7 @@ last digit gives the disks of the first start:
 
 A seed fixes the slips, but not the timing. Variables:
 
-    CHAOS_SEEDS     7, or 7,9, or 0..20. Default: the seeds of CI
+    CHAOS_SEEDS     7, or 7,9, or 0..20. Default: the seeds of CI, and two more with CHAOS_FULL
     CHAOS_MINUTES   new seeds for so long
     CHAOS_JOBS      so many lives at once, each in its own namespaces
 
@@ -48,6 +48,8 @@ from helpers import DFSCTL
 from seeded import run_seeds
 
 CI_SEEDS = "32,35"
+# Two members from before a restore outvote the third (1005). Two disks are swapped for empty ones at once (1024).
+FULL_SEEDS = f"{CI_SEEDS},1005,1024"
 LIMIT_SECONDS = 900
 
 
@@ -81,7 +83,7 @@ def run_seed(seed: int) -> bool:
 
 
 def main() -> None:
-    outcomes = run_seeds(run_seed, CI_SEEDS)
+    outcomes = run_seeds(run_seed, FULL_SEEDS if os.environ.get("CHAOS_FULL") == "1" else CI_SEEDS)
     print(f"{len(outcomes)} lives, {outcomes.count(False)} failed")
     sys.exit(not all(outcomes))
 

@@ -26,6 +26,7 @@ MAX_COMMANDS = 30
 CHANGES_OF_HISTORY = ("--restore", "--lost", "--discard-newer")
 WAITING_MEMBER = re.compile(r"waits for `(dfsctl cluster members add [^`]+)`")
 SET_ASIDE = re.compile(r"stop this server, run (`mv .*?`), and start it again")
+NEWER_MEMBER = re.compile(r"To go on from \S+, stop this server, run (`mv .*?`), and start it again")
 FORGOTTEN_DISK = re.compile(r"Add `--metadata-disk (/[^`\s]+)")
 WRONG_ROLE = re.compile(r"(/\S+) is a (data|metadata) disk")
 ONLY_SHOWS = re.compile(r" (ls|fsck|status|check|publications|recover|show \S+)$")
@@ -241,17 +242,17 @@ class Operator:
             time.sleep(0.4)
 
     def heed_log(self) -> bool:
-        """Whether `serve` has named a way back to the other machines."""
+        """Whether `serve` has named a way back to the other machines, or to a member with newer metadata."""
         world, said = self.world, self.world.server.said()
-        if not world.peers:
-            return False
-        if (advice := SET_ASIDE.search(said)) and self.is_time_for("set aside", 0):
+        if (advice := (SET_ASIDE if world.peers else NEWER_MEMBER).search(said)) and self.is_time_for("set aside", 0):
             world.server.stop()
             self.has_changed_history = True
             for line in re.findall(r"`([^`]+)`", advice[1]):
                 self.run(line)
             world.server.start(*world.arguments())
             return True
+        if not world.peers:
+            return False
         if "take its line from the file of another metadata server" in said:
             self.take_keys_from(world.peers[0].master_keys())
             if not world.server.runs():

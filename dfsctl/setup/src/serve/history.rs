@@ -304,12 +304,24 @@ impl Instance {
     }
 
     /// The cluster refuses the member on this disk, mostly because it keeps writes of a history of its own.
-    pub fn report_own_history(&mut self, number: u32, refusal: DfsError) {
+    pub async fn report_own_history(&mut self, number: u32, name: &str, refusal: DfsError, client: &Client) {
         let member = member_dir(&self.manifest.disks[&number].path);
-        let error = conflict(refusal.message).with_hint(format!(
-            "to set its data aside, stop this server, run `{}`, and start it again",
-            set_aside(&member)
-        ));
+        let error = if self.manifest.remote_members().next().is_none() && is_outvoted(name, client).await {
+            let others = self.member_folders().into_iter().filter(|other| *other != member);
+            let renames: Vec<_> = others.map(|other| format!("`{}`", set_aside(&other))).collect();
+            conflict(format!("the other metadata servers went back in time, and {name} may have the newer metadata"))
+                .with_hint(format!(
+                    "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
+                     `dfsctl cluster recover`. Only if you accept the loss of what {name} alone has, run `dfsctl cluster members \
+                     remove {name} --discard-newer`",
+                    renames.join(" and ")
+                ))
+        } else {
+            conflict(refusal.message).with_hint(format!(
+                "to set its data aside, stop this server, run `{}`, and start it again",
+                set_aside(&member)
+            ))
+        };
         self.report::<()>(&format!("add {number}"), Err(error));
     }
 
@@ -329,6 +341,19 @@ impl Instance {
         conflict("the only metadata server has set its data aside; its own message above says why")
             .with_hint(way_back)
     }
+}
+
+/// Whether this member has a later history than the others, whose leader waits for it in vain. A restore can give the member another
+/// port, so that members from before the restore never meet it, and do not give way.
+async fn is_outvoted(name: &str, client: &Client) -> bool {
+    let rollback = client.status().await.ok().and_then(|status| status.rollback);
+    if !rollback.is_some_and(|rollback| rollback.silent.iter().any(|silent| silent == name)) {
+        return false;
+    }
+    let surveys = client.surveys().await.into_iter().filter_map(|(_, says)| says.ok());
+    let (own, others): (Vec<_>, Vec<_>) = surveys.partition(|says| says.name == name);
+    let term = |surveys: &[v1::SurveyResponse]| surveys.iter().map(|says| says.last_log_term).max();
+    !others.is_empty() && term(&own) > term(&others)
 }
 
 /// The command that renames a folder, to a name that nothing has.

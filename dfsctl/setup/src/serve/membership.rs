@@ -161,7 +161,7 @@ impl Instance {
             } else if self.processes.contains_key(name) {
                 match client.add_member(name, &address).await {
                     Err(error) if error.code == ErrorCode::FailedPrecondition => {
-                        self.report_own_history(number, error)
+                        self.report_own_history(number, name, error, client).await
                     }
                     Err(error) => outcome = Err(error),
                     // At once: a member that an operator removes before the next round would be added again.
