@@ -306,16 +306,21 @@ impl Instance {
     /// The cluster refuses the member on this disk, mostly because it keeps writes of a history of its own.
     pub async fn report_own_history(&mut self, number: u32, name: &str, refusal: DfsError, client: &Client) {
         let member = member_dir(&self.manifest.disks[&number].path);
-        let error = if self.manifest.remote_members().next().is_none() && is_outvoted(name, client).await {
+        // Nothing is advised in a round that cannot tell, because the two remedies are opposites.
+        let Some(is_outvoted) = self.is_outvoted(name, client).await else { return };
+        let error = if is_outvoted {
             let others = self.member_folders().into_iter().filter(|other| *other != member);
             let renames: Vec<_> = others.map(|other| format!("`{}`", set_aside(&other))).collect();
-            conflict(format!("the other metadata servers went back in time, and {name} may have the newer metadata"))
-                .with_hint(format!(
-                    "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
-                     `dfsctl cluster recover`. Only if you accept the loss of what {name} alone has, run `dfsctl cluster members \
-                     remove {name} --discard-newer`",
-                    renames.join(" and ")
-                ))
+            let message = format!(
+                "the other metadata servers went back in time, and each side may have files that the other lacks. {name} has the \
+                 later history"
+            );
+            conflict(message).with_hint(format!(
+                "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
+                 `dfsctl cluster recover`. That loses what only the others have, including all that was written while the disk of \
+                 {name} was away. To lose what only {name} has instead, run `dfsctl cluster members remove {name} --discard-newer`",
+                renames.join(" and ")
+            ))
         } else {
             conflict(refusal.message).with_hint(format!(
                 "to set its data aside, stop this server, run `{}`, and start it again",
@@ -323,6 +328,18 @@ impl Instance {
             ))
         };
         self.report::<()>(&format!("add {number}"), Err(error));
+    }
+
+    /// Whether this member has a later history than the others, whose leader waits for it in vain. A restore can give the member another
+    /// port, so that members from before the restore never meet it, and do not give way. None if that is not known yet.
+    async fn is_outvoted(&self, name: &str, client: &Client) -> Option<bool> {
+        if self.manifest.remote_members().next().is_some() || !has_latest_history(name, client).await? {
+            return Some(false);
+        }
+        let rollback = client.status().await.ok()?.rollback;
+        let is_awaited = rollback.is_some_and(|rollback| rollback.silent.iter().any(|silent| silent == name));
+        // The chunk servers show a rollback, and they start after the members.
+        (is_awaited || self.has_served).then_some(is_awaited)
     }
 
     fn metadata_is_damaged(&self) -> CliError {
@@ -343,17 +360,19 @@ impl Instance {
     }
 }
 
-/// Whether this member has a later history than the others, whose leader waits for it in vain. A restore can give the member another
-/// port, so that members from before the restore never meet it, and do not give way.
-async fn is_outvoted(name: &str, client: &Client) -> bool {
-    let rollback = client.status().await.ok().and_then(|status| status.rollback);
-    if !rollback.is_some_and(|rollback| rollback.silent.iter().any(|silent| silent == name)) {
-        return false;
+/// Whether this member has a later term than all others. None if it, or each of the others, is silent.
+async fn has_latest_history(name: &str, client: &Client) -> Option<bool> {
+    let surveys = client.surveys().await;
+    let term = |is_own: bool| {
+        let says = surveys.iter().filter_map(|(_, says)| says.as_ref().ok());
+        says.filter(|says| (says.name == name) == is_own).map(|says| says.last_log_term).max()
+    };
+    let is_refusal = |says: &Result<_, DfsError>| says.as_ref().is_err_and(|error| !error.is_retryable());
+    match term(true) {
+        // The member of another cluster does not know our key.
+        None if surveys.iter().any(|(_, says)| is_refusal(says)) => Some(false),
+        own => Some(own? > term(false)?),
     }
-    let surveys = client.surveys().await.into_iter().filter_map(|(_, says)| says.ok());
-    let (own, others): (Vec<_>, Vec<_>) = surveys.partition(|says| says.name == name);
-    let term = |surveys: &[v1::SurveyResponse]| surveys.iter().map(|says| says.last_log_term).max();
-    !others.is_empty() && term(&own) > term(&others)
 }
 
 /// The command that renames a folder, to a name that nothing has.
