@@ -7,7 +7,7 @@ use rocksdb::properties::MIN_LOG_NUMBER_TO_KEEP;
 use rocksdb::statistics::{StatsLevel, Ticker};
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, Cache, DB, DBCompressionType, DBRecoveryMode, IteratorMode,
-    Options, ReadOptions, WriteBatch, WriteOptions,
+    LogLevel, Options, ReadOptions, WriteBatch, WriteOptions,
 };
 
 use super::orphans::{Listing, Manifest, table_number};
@@ -100,8 +100,11 @@ fn options() -> Options {
     // The default of 4 MiB is much on a disk that is nearly full.
     options.set_manifest_preallocation_size(64 << 10);
     options.set_max_log_file_size(1 << 20);
-    // By default RocksDB writes statistics into its LOG every ten minutes, which wakes an idle disk.
+    // By default RocksDB's periodic tasks write into its LOG every ten minutes, which wakes an idle disk. The one that triggers
+    // compactions cannot be turned off, and logs each run at the level `Info`.
     options.set_stats_dump_period_sec(0);
+    options.set_stats_persist_period_sec(0);
+    options.set_log_level(LogLevel::Warn);
     options.set_paranoid_checks(true);
     // By default RocksDB ends the replay of a log silently at the first wrong byte. A record that was cut off at the end is
     // normal after a crash. A wrong record before the end is damage, and the records behind it must not be lost in silence.
