@@ -45,6 +45,21 @@ NAMED = [
     anonymous GetObject later/top
     """,
     """
+    Allow Action=s3:* Resource=*
+    Deny Action=s3:DeleteObjectVersion Resource=*
+    user-1 PutObject plain/user-1/x body=22
+    differs null version: user-1 DeleteObject plain/user-1/x version=null
+    user-1 DeleteObject versioned/a/x version=1
+    user-1 CopyObject plain/b/x x-amz-copy-source=plain/b/x x-amz-tagging-directive=REPLACE
+    """,
+    """
+    Allow Action=s3:Put* Resource=*
+    Deny Action=s3:PutObjectTagging,s3:PutBucketPolicy Resource=*
+    differs denied header: user-1 PutObject plain/user-1/x body=23 x-amz-tagging=tag=new
+    differs denied header: user-1 PutObject plain/user-1/x body=24 x-amz-acl=public-read
+    user-1 PutObject plain/user-1/x body=25
+    """,
+    """
     Allow Action=s3:PutObject,s3:PutBucketPolicy Resource=later,later/*
     differs public ACL: user-1 PutObject later/top body=21 x-amz-acl=public-read
     """,
@@ -104,6 +119,10 @@ NAMED = [
     differs anonymous upload: anonymous PutObject plain/a/y body=20000
     differs anonymous upload: anonymous PutObject plain/a/y body=9 x-amz-acl=public-read
     differs anonymous copy: anonymous CopyObject plain/a/y x-amz-copy-source=plain/a/x
+    root DeleteBucketPolicy plain/
+    mc anonymous set public ALIAS/plain/a/
+    differs anonymous batch: anonymous DeleteObjects plain/a/y
+    anonymous DeleteObject plain/a/y
     root DeleteBucketPolicy plain/
     mc anonymous set download ALIAS/versioned
     differs anonymous versions: anonymous GetObject versioned/a/x version=1

@@ -204,6 +204,14 @@ def anonymous_copy(case: Case) -> bool:
     return case.call.caller == "anonymous" and case.call.name == "CopyObject" and case.is_less
 
 
+def anonymous_batch(case: Case) -> bool:
+    call = case.call
+    if call.caller != "anonymous" or call.name != "DeleteObjects" or not case.is_less:
+        return False
+    allows = case.witness.bucket_statements(call.bucket, "Allow")
+    return not case.effects(allows, "DeleteObject", f"{call.bucket}/outside-of-any-prefix")
+
+
 def owners_trash(case: Case) -> bool:
     call, accounts = case.call, case.witness.accounts
     is_owner = accounts.user(call.caller) == "root" and not accounts.statements(call.caller)
@@ -237,6 +245,24 @@ def older_version(case: Case) -> bool:
     is_of_settings = call.name.endswith(("ObjectTagging", "PutObjectLegalHold", "PutObjectRetention"))
     is_of_older = is_of_settings and call.options.get("version") == "1"
     return is_of_older and case.is_less and not case.minio_allows("GetObject", call.bucket, call.key)
+
+
+def null_version(case: Case) -> bool:
+    call = case.call
+    if call.name not in ("DeleteObject", "DeleteObjects") or call.options.get("version") != "null" or not case.is_more:
+        return False
+    is_versioned = case.witness.ask("root", "GetBucketVersioning", call.bucket).texts("Status")
+    # This deletes the object at MinIO, as the cluster has done.
+    return not is_versioned and case.minio_allows("DeleteObject", call.bucket, call.key)
+
+
+def denied_header(case: Case) -> bool:
+    call = case.call
+    statements, (_, resource), *_ = case.witness.accounts.statements(call.caller), *case.needs
+    needs = [("PutObjectTagging", resource)] if "x-amz-tagging" in call.options else []
+    # MinIO has no action for ACLs, so they go with that of bucket policies.
+    needs += [("PutBucketPolicy", call.bucket)] if call.options.get("x-amz-acl") == "public-read" else []
+    return case.is_less and any("Deny" in case.effects(statements, *need) for need in needs)
 
 
 def session_policy(case: Case) -> bool:
@@ -307,6 +333,8 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "anonymous upload": anonymous_upload,
     # A copy must be signed.
     "anonymous copy": anonymous_copy,
+    # DeleteObjects needs a right in the whole bucket, so that a stranger's list is not read for nothing.
+    "anonymous batch": anonymous_batch,
     # They need their own actions in the bucket policy.
     "anonymous versions": anonymous_versions,
     # A service account that `mc admin` has made for root, without a policy, is a key of the buckets' owner.
@@ -317,6 +345,10 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "version list": version_list,
     # The lock and the tags of an older version are reached only by who may read that version.
     "older version": older_version,
+    # Without versioning, its delete is a plain one.
+    "null version": null_version,
+    # A Deny of setting tags or ACLs also stops an upload that has them.
+    "denied header": denied_header,
     # It is not translated.
     "session policy": session_policy,
     # It binds signed callers too, and its ListBucket includes unfinished uploads.

@@ -24,7 +24,7 @@ class Witness:
         self.responses: dict[tuple[str, bool], Response] = {}
 
     def ask(self, caller: str, name: str, bucket: str, key: str = "") -> Response:
-        """From the same address, with an operation that changes no object."""
+        """From the same address, and without the call's other options."""
         options = {name: value for name, value in self.call.options.items() if name == "from"}
         return self.minio.send(Call(caller, name, bucket, key, options))
 

@@ -137,13 +137,13 @@ async fn copy(request: &Request, source: &Source) -> Result<Response, S3Error> {
     let redirect = own_headers::redirect(request.headers())?;
     // An older version becomes the current one again.
     let is_changed = replaces_metadata
+        || own.tags.is_some()
         || redirect.is_some()
         || source.names_version
         || source.key.is_some()
         || request.headers().keys().any(changes);
     if source.path == to && !is_changed {
-        let message =
-            "a copy of an object onto itself must set its metadata, storage class, checksum or encryption";
+        let message = "a copy of an object onto itself must set its metadata, tags, storage class, checksum or encryption";
         return Err(S3Error::new("InvalidRequest", message));
     }
     let checksum = OfObject::of_file(&source.info);
