@@ -323,7 +323,8 @@ impl Instance {
             ))
         } else {
             conflict(refusal.message).with_hint(format!(
-                "to set its data aside, stop this server, run `{}`, and start it again",
+                "to set its data aside, stop this server, run `{}`, and start it again. The cluster then lacks what only {name} has. \
+                 If a chunk server is down, start it first: it may show that {name} has the later history",
                 set_aside(&member)
             ))
         };

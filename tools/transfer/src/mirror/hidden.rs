@@ -84,7 +84,8 @@ impl Suspects {
 fn hidden(object: &str) -> CliError {
     let message = format!(
         "the S3 server has its copy but does not list it, so a restore would miss it. MinIO does so while {object} has a version \
-         or a delete marker. Rename the folder at the source; or rename the file of that name, and remove all versions of {object}"
+         or a delete marker. Rename the folder at the source. Or rename the file of that name, wait for its new copy, and remove \
+         all versions of {object}. That deletes them permanently, so first download any that you need"
     );
     stop(HIDDEN_COPY, message)
 }
