@@ -123,7 +123,11 @@ class Bench:
             for load in loads.values():
                 load.put(iter(range(row.disks)))
             time.sleep(SECONDS_BEFORE_IDLE)
-            before = {disk: disk.counters() for load in loads.values() for disk in load.disks}
+            disks = [disk for load in loads.values() for disk in load.disks]
+            # Otherwise the kernel writes back what the puts left dirty only after vm.dirty_expire_centisecs.
+            for disk in disks:
+                disk.sync()
+            before = {disk: disk.counters() for disk in disks}
             time.sleep(self.numbers["IDLE_SECONDS"])
             done = {disk: disk.counters() - earlier for disk, earlier in before.items()}
             for load in loads.values():
