@@ -26,6 +26,8 @@ SET_UP = f"""
     mc admin policy attach ALIAS consoleAdmin --user user-2
     statement narrow Allow Action=s3:GetObject Resource=plain/a/*
     mc admin user svcacct add ALIAS user-1 --access-key key-1 --secret-key {secret("key-1")} --policy narrow.json
+    statement lister Allow Action=s3:ListBucket Resource=*
+    mc admin user svcacct add ALIAS user-1 --access-key key-3 --secret-key {secret("key-3")} --policy lister.json
     mc admin user svcacct add ALIAS root --access-key key-2 --secret-key {secret("key-2")}
     {EXPORT}
     dfsctl import {ALL}
@@ -53,10 +55,11 @@ NAMED = [
     user-1 CopyObject plain/b/x x-amz-copy-source=plain/b/x x-amz-tagging-directive=REPLACE
     """,
     """
-    Allow Action=s3:Put* Resource=*
+    Allow Action=s3:Put*,s3:GetObject Resource=*
     Deny Action=s3:PutObjectTagging,s3:PutBucketPolicy Resource=*
     differs denied header: user-1 PutObject plain/user-1/x body=23 x-amz-tagging=tag=new
     differs denied header: user-1 PutObject plain/user-1/x body=24 x-amz-acl=public-read
+    differs denied header: user-1 CopyObject plain/user-1/x x-amz-copy-source=plain/a/x
     user-1 PutObject plain/user-1/x body=25
     """,
     """
@@ -88,6 +91,10 @@ NAMED = [
     """
     Allow Action=s3:ListAllMyBuckets Resource=*
     differs bucket list: user-1 ListBuckets /
+    """,
+    """
+    Allow Action=s3:GetBucketLocation Resource=plain
+    differs bucket list: key-3 ListBuckets /
     """,
     """
     Allow Action=s3:PutObject Resource=plain/a/*
@@ -123,6 +130,10 @@ NAMED = [
     mc anonymous set public ALIAS/plain/a/
     differs anonymous batch: anonymous DeleteObjects plain/a/y
     anonymous DeleteObject plain/a/y
+    root DeleteBucketPolicy plain/
+    mc anonymous set download ALIAS/plain/a/
+    differs bucket policy: user-1 ListMultipartUploads plain/a/
+    user-1 ListMultipartUploads plain/b/
     root DeleteBucketPolicy plain/
     mc anonymous set download ALIAS/versioned
     differs anonymous versions: anonymous GetObject versioned/a/x version=1

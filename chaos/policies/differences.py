@@ -9,7 +9,7 @@ from fnmatch import fnmatchcase
 
 from accounts import name_of
 from calls import Call
-from documents import Statement, applies
+from documents import ARN, Statement, applies
 from names import KEYS, SCRIPTED
 from objects import MARKER
 from wire import ADDRESS, Response
@@ -141,8 +141,8 @@ def binding_bucket_policy(case: Case) -> bool:
     allows = [one for bucket in buckets for one in witness.bucket_statements(bucket, "Allow")]
     if not allows or witness.accounts.user(call.caller) == "root" or call.writes and case.old.allowed:
         return False
-    uploads = {"Action": ["s3:ListBucketMultipartUploads"]}
-    allows += [one | uploads for one in allows if "s3:ListBucket" in one["Action"] and "Condition" not in one]
+    if call.name == "ListMultipartUploads" and case.effects(allows, "ListBucket", call.bucket):
+        allows += [{"Effect": "Allow", "Action": ["s3:ListBucketMultipartUploads"], "Resource": [ARN + call.bucket]}]
     with witness.lending(allows):
         return case.is_settled_by(call.caller)
 
@@ -152,6 +152,8 @@ def bucket_list(case: Case) -> bool:
         return False
     old, new = set(case.result(case.old)), set(case.result(case.new))
     new -= {bucket for bucket in new - old if case.witness.bucket_statements(bucket, "Allow")}
+    located = {bucket: replace(case.call, name="GetBucketLocation", bucket=bucket) for bucket in new - old}
+    new -= {bucket for bucket, call in located.items() if is_split_with_listing(replace(case, call=call))}
     # Without s3:ListAllMyBuckets, MinIO lists the buckets that allow one of these.
     listing = ("ListObjectsV2", "GetBucketLocation")
     return new <= old and not any(case.minio_allows(name, bucket) for bucket in old - new for name in listing)
@@ -259,7 +261,9 @@ def null_version(case: Case) -> bool:
 def denied_header(case: Case) -> bool:
     call = case.call
     statements, (_, resource), *_ = case.witness.accounts.statements(call.caller), *case.needs
-    needs = [("PutObjectTagging", resource)] if "x-amz-tagging" in call.options else []
+    copies_tags = call.name == "CopyObject" and call.options.get("x-amz-tagging-directive") != "REPLACE"
+    copies_tags = copies_tags and bool(case.witness.ask("root", "GetObjectTagging", *call.source).texts("Tag/Value"))
+    needs = [("PutObjectTagging", resource)] if "x-amz-tagging" in call.options or copies_tags else []
     # MinIO has no action for ACLs, so they go with that of bucket policies.
     needs += [("PutBucketPolicy", call.bucket)] if call.options.get("x-amz-acl") == "public-read" else []
     return case.is_less and any("Deny" in case.effects(statements, *need) for need in needs)
@@ -347,7 +351,7 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "older version": older_version,
     # Without versioning, its delete is a plain one.
     "null version": null_version,
-    # A Deny of setting tags or ACLs also stops an upload that has them.
+    # A Deny of setting tags or ACLs also stops an upload or a copy that has them.
     "denied header": denied_header,
     # It is not translated.
     "session policy": session_policy,
