@@ -97,6 +97,11 @@ NAMED = [
     differs bucket list: key-3 ListBuckets /
     """,
     """
+    Allow Action=s3:* Resource=plain,plain/*
+    Deny Action=s3:ListBucket,s3:GetBucketLocation Resource=*
+    differs bucket list: user-1 ListBuckets /
+    """,
+    """
     Allow Action=s3:PutObject Resource=plain/a/*
     differs empty bucket list: user-1 ListBuckets /
     """,

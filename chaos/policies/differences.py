@@ -154,9 +154,23 @@ def bucket_list(case: Case) -> bool:
     new -= {bucket for bucket in new - old if case.witness.bucket_statements(bucket, "Allow")}
     located = {bucket: replace(case.call, name="GetBucketLocation", bucket=bucket) for bucket in new - old}
     new -= {bucket for bucket, call in located.items() if is_split_with_listing(replace(case, call=call))}
+    new -= {bucket for bucket in new - old if is_named_for_listing(case, bucket)}
     # Without s3:ListAllMyBuckets, MinIO lists the buckets that allow one of these.
     listing = ("ListObjectsV2", "GetBucketLocation")
     return new <= old and not any(case.minio_allows(name, bucket) for bucket in old - new for name in listing)
+
+
+def is_named_for_listing(case: Case, bucket: str) -> bool:
+    """Whether the user, and a narrowed key too, has an Allow of s3:ListAllMyBuckets and one to list this bucket."""
+    accounts, caller = case.witness.accounts, case.call.caller
+
+    def names_it(statements: list[Statement]) -> bool:
+        allows = [one for one in statements if one["Effect"] == "Allow"]
+        anywhere = [one | {"Resource": [f"{ARN}*"]} for one in allows]
+        return bool(case.effects(anywhere, "ListAllMyBuckets", "") and case.effects(allows, "ListBucket", bucket))
+
+    narrowing = accounts.narrowing.get(name_of(caller))
+    return names_it(accounts.statements(accounts.user(caller))) and (not narrowing or names_it(narrowing))
 
 
 def empty_bucket_list(case: Case) -> bool:
