@@ -22,6 +22,7 @@ class Accounts:
         self.groups: dict[str, set[str]] = defaultdict(set)
         self.parents: dict[str, str] = {}
         self.narrowing: dict[str, list[Statement]] = {}
+        self.with_newest_secret: dict[str, str] = {}
 
     def note(self, line: str) -> None:
         """A line of `mc` that MinIO has taken."""
@@ -32,6 +33,8 @@ class Accounts:
                 self.attached[holder] |= set(names)
             case ["admin", "policy", "detach", _, *names, _, holder]:
                 self.attached[holder] -= set(names)
+            case ["admin", "user", "add", _, user, secret]:
+                self.with_newest_secret[user] = user + secret.removeprefix(f"secret-of-{user}").replace("-", ":")
             case ["admin", "group", "add", _, group, *users]:
                 for user in users:
                     self.groups[user].add(group)

@@ -97,6 +97,16 @@ NAMED = [
     differs bucket list: key-3 ListBuckets /
     """,
     """
+    Allow Action=s3:ListBucketVersions Resource=versioned
+    differs version list: key-3 ListObjectVersions versioned/
+    key-3 ListObjectsV2 versioned/
+    """,
+    """
+    Allow Action=s3:* Resource=*
+    Deny Action=s3:GetObjectTagging Resource=plain/a/*
+    differs denied header: user-1 CopyObject plain/user-1/x x-amz-copy-source=plain/a/x
+    """,
+    """
     Allow Action=s3:* Resource=plain,plain/*
     Deny Action=s3:ListBucket,s3:GetBucketLocation Resource=*
     differs bucket list: user-1 ListBuckets /

@@ -117,10 +117,12 @@ def is_split_with_listing(case: Case) -> bool:
     statements = accounts.narrowing.get(name_of(call.caller))
     if not statements or name_of(call.caller) != call.caller:
         return False
-    user = accounts.parents[call.caller]
+    parent = accounts.parents[call.caller]
+    user = accounts.with_newest_secret.get(name_of(parent), parent)
     pairs = ((call.name, "ListBucket"), ("ListObjectsV2", call.operation.action))
     return any(
-        case.witness.ask(user, name, call.bucket).allowed and case.effects(statements, action, call.bucket) == {"Allow"}
+        case.witness.ask(user, name, call.bucket, call.key).allowed
+        and case.effects(statements, action, call.bucket) == {"Allow"}
         for name, action in pairs
     )
 
@@ -246,8 +248,10 @@ def anonymous_versions(case: Case) -> bool:
 
 def version_list(case: Case) -> bool:
     call = case.call
-    if call.name != "ListObjectVersions" or not case.is_less:
+    if call.name != "ListObjectVersions":
         return False
+    if not case.is_less:
+        return case.is_more and is_split_with_listing(case)
     statements = case.witness.accounts.statements(call.caller)
     return any(
         "Deny" in case.effects(statements, action, resource)
@@ -278,6 +282,7 @@ def denied_header(case: Case) -> bool:
     copies_tags = call.name == "CopyObject" and call.options.get("x-amz-tagging-directive") != "REPLACE"
     copies_tags = copies_tags and bool(case.witness.ask("root", "GetObjectTagging", *call.source).texts("Tag/Value"))
     needs = [("PutObjectTagging", resource)] if "x-amz-tagging" in call.options or copies_tags else []
+    needs += [("GetObjectTagging", "/".join(call.source))] if copies_tags else []
     # MinIO has no action for ACLs, so they go with that of bucket policies.
     needs += [("PutBucketPolicy", call.bucket)] if call.options.get("x-amz-acl") == "public-read" else []
     return case.is_less and any("Deny" in case.effects(statements, *need) for need in needs)
@@ -359,7 +364,7 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     OWNERS_TRASH: owners_trash,
     # admin: actions give nothing.
     "administration": administration,
-    # A Deny of either ListBucket or ListBucketVersions stops it.
+    # A Deny of either ListBucket or ListBucketVersions stops it. A key may have one of them, and its user the other.
     "version list": version_list,
     # The lock and the tags of an older version are reached only by who may read that version.
     "older version": older_version,
