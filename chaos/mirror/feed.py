@@ -281,7 +281,8 @@ def folders_are_never_empty():
     def shared(cluster):
         return sorted(grant["path"] for grant in cluster.run("share", "grants", "dfs://shared/")["grants"])
 
-    mirrored("shared", TWENTY | {"d/e/a": "a", "gone/a": "a"})
+    # The contents differ, because the mirror takes a new file with a deleted file's content for its new name.
+    mirrored("shared", TWENTY | {"d/e/a": "a", "gone/a": "b"})
     for cluster in [site, standby]:
         for folder in ["d", "gone"]:
             cluster.run("share", "grant", f"dfs://shared/{folder}/", "authenticated", "--read")
