@@ -257,7 +257,7 @@ def moves_in_two_steps_do_not_add_up():
 
 def renames_during_a_pass_do_not_add_up():
     """The new names had moved on before they were copied, so the old ones counted as lost."""
-    files = {str(number): f"content {number}" for number in range(300)}
+    files = {str(number): f"content {number}" for number in range(1300)}
     mirrored("moved", {f"a/{key}": content for key, content in files.items()})
 
     def move(old, new):
