@@ -3,11 +3,13 @@
 //! `actions` has what MinIO asks for each operation, `resources` how it matches buckets, and `conditions` what can be
 //! evaluated here. `renames` prepares a policy for buckets with new names, and `anonymous` reads bucket policies.
 //!
-//! An Allow is only ever narrowed, and a Deny only ever widened. Either leaves a note.
+//! An Allow is only ever narrowed, and a Deny only ever widened. Either leaves a note. `list_rights` finds the one exception, which
+//! takes two policies.
 
 mod actions;
 mod anonymous;
 mod conditions;
+mod list_rights;
 mod renames;
 mod resources;
 #[cfg(test)]
@@ -21,6 +23,7 @@ use crate::bucket_policy::{Effect, Names, OneOrMany};
 use actions::{Actions, EVERY, ResourceKind};
 pub use anonymous::anonymous_statement;
 use conditions::Conditions;
+pub use list_rights::ListRights;
 pub use renames::Renames;
 pub use resources::matches;
 use resources::{ARN, Resources};
@@ -67,12 +70,7 @@ struct Statement {
 /// # Errors
 /// A sentence for the author, if MinIO would refuse the document.
 pub fn translate(document: &str, renamed: &dyn Fn(&str) -> Option<String>) -> Result<Translation, String> {
-    // Some editors begin a file with a byte order mark.
-    let text = document.trim_start_matches('\u{feff}');
-    if !text.trim_start().starts_with('{') {
-        return Err("it is not a JSON object".to_owned());
-    }
-    let document: Document = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let document = Document::read(document)?;
     if let Some(version) = document.version.filter(|version| !["", "2012-10-17"].contains(&version.as_str()))
     {
         return Err(format!("its Version is {version:?}: write \"2012-10-17\""));
@@ -111,6 +109,17 @@ pub fn builtin(name: &str) -> Option<&'static str> {
 
 fn texts(list: &Option<OneOrMany<String>>) -> &[String] {
     list.as_ref().map_or(&[], |list| &list.0)
+}
+
+impl Document {
+    fn read(text: &str) -> Result<Self, String> {
+        // Some editors begin a file with a byte order mark.
+        let text = text.trim_start_matches('\u{feff}');
+        if !text.trim_start().starts_with('{') {
+            return Err("it is not a JSON object".to_owned());
+        }
+        serde_json::from_str(text).map_err(|error| error.to_string())
+    }
 }
 
 impl Statement {

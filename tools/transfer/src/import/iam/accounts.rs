@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use s3_protocol::dates;
-use s3_protocol::minio_policy::Renames;
+use s3_protocol::minio_policy::{ListRights, Renames};
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -12,6 +12,10 @@ use super::bucket_policy::statements_of;
 use super::export::{IamExport, Mapping, ServiceAccount};
 use super::policies::{ALLOWS_NOTHING, OF_ROOT, translated};
 use crate::import::remarks::Remarks;
+
+const GAINS_VERSION_LISTS: &str = "it may list object versions that MinIO refuses it, because it has only one of s3:ListBucket \
+    and s3:ListBucketVersions, and its user only the other. To prevent that, take the action out of the key's policy at MinIO for \
+    those buckets, where it has no effect, and export again";
 
 #[derive(Clone, Default)]
 pub struct Account {
@@ -72,6 +76,8 @@ impl IamExport {
             users.insert(signing_key, Account { policies, ..Account::named(signing_key) });
         }
         let mut separate = Vec::new();
+        let list_rights = self.policies.iter().map(|(name, one)| (name, ListRights::of(&one.to_string())));
+        let list_rights: BTreeMap<&String, ListRights> = list_rights.collect();
         for (access_key, service) in &self.service_accounts {
             let Some(key) = key_of(access_key, service, renames, now_unix_ms, remarks) else { continue };
             let Some(parent) = users.get_mut(service.parent.as_str()) else {
@@ -85,6 +91,14 @@ impl IamExport {
                 }
                 continue;
             };
+            let of_groups: Vec<_> = parent.groups.iter().map(|name| self.group(name, remarks)).collect();
+            let names = of_groups.iter().chain([&*parent]).flat_map(|holder| &holder.policies);
+            let of_user: Vec<_> = names.filter_map(|name| list_rights.get(name)).collect();
+            if key.ended.is_none()
+                && ListRights::of(&service.session_policy.to_string()).key_gains_version_lists(&of_user)
+            {
+                remarks.leave_out(format!("policy of the key {access_key}"), GAINS_VERSION_LISTS);
+            }
             if has_own_user(access_key) {
                 separate.push(Account { source: access_key.clone(), keys: vec![key], ..parent.clone() });
             } else {
