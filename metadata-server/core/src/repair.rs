@@ -119,7 +119,8 @@ pub fn plan(deficits: &[Deficit], nodes: &[LiveNode], avoid: &Avoid, limits: Lim
     plan_lacks(lacks, nodes, avoid, limits)
 }
 
-/// Orders for chunks that have enough copies, but in too few domains: one copy in a new domain for each.
+/// Orders for chunks that have enough copies, but in too few domains: one copy in a new domain for each. Of a stripe only one shard
+/// moves at a time, because all would choose the same domain, and the stripe would be as crowded there.
 pub fn plan_domain_balance(chunks: &[ChunkView], nodes: &[LiveNode], avoid: &Avoid, limits: Limits) -> Plan {
     let lacks = chunks.iter().map(|chunk| Lack { chunk, missing: 1, new_domain: true });
     plan_lacks(lacks, nodes, avoid, limits)
@@ -135,6 +136,10 @@ fn plan_lacks<'c>(
     for lack in lacks {
         if planner.plan.orders.len() >= limits.orders {
             break;
+        }
+        let is_moving = |stripe: &ChunkKey| planner.plan.orders.iter().any(|order| order.owner() == *stripe);
+        if lack.new_domain && lack.chunk.parent_stripe().is_some_and(|stripe| is_moving(&stripe.chunk)) {
+            continue;
         }
         if !planner.add_coded(lack.chunk) {
             planner.add(&lack);

@@ -504,6 +504,33 @@ fn a_chunk_that_is_listed_only_on_a_draining_node_takes_its_shards() {
     assert_eq!((cluster.chunk(1).present, cluster.world.counters().pending_purges), (1, 0));
 }
 
+/// All shards of a stripe were copied to the same new domain in one batch, and trimmed there again, in every pass.
+#[test]
+fn a_stripe_in_one_domain_spreads_although_its_shards_are_planned_together() {
+    let mut cluster = Cluster::coded("a a a a a a");
+    for (node, domain) in [("n7", "b"), ("n8", "b"), ("n9", "c"), ("n10", "c")] {
+        cluster.world.node(node, domain);
+    }
+    let mut copies = 0;
+    for _ in 0..6 {
+        let crowded: Vec<_> =
+            cluster.chunk(1).shard_views().filter(|shard| repair::crowded(shard, 3)).collect();
+        let plan = repair::plan_domain_balance(&crowded, &cluster.live_nodes(), &Avoid::default(), LIMITS);
+        copies += plan.orders.len();
+        for order in &plan.orders {
+            cluster.add(order.chunk, order.target.as_str());
+        }
+        for order in &plan.orders {
+            let shard = query::chunk(&cluster.world.kv, order.chunk).unwrap().unwrap();
+            if let Some(surplus) = repair::surplus_copy(&shard, &FillLevels::default()) {
+                cluster.trim(order.chunk, &surplus.holder.node_id);
+            }
+        }
+    }
+    assert!(!cluster.chunk(1).shard_views().any(|shard| repair::crowded(&shard, 3)));
+    assert_eq!(copies, 4, "two shards for each new domain");
+}
+
 #[test]
 fn a_stripe_spreads_into_domains_that_join_later() {
     let mut cluster = Cluster::coded("a a a a a a");

@@ -64,8 +64,8 @@ impl DomainBalance {
         let added: Vec<ChunkKey> = outcome.listed.iter().map(|order| order.chunk).collect();
         crate::telemetry::copies_spread(added.len());
         shed_surplus(&self.mover.manager, &added).await?;
-        // Three replicas of one machine need two moves when two machines join at once.
-        self.marked.mark(crowded.iter().filter(|chunk| chunk.stripe.is_none() && added.contains(&chunk.key)));
+        // Three replicas or shards of one machine need two moves when two machines join at once.
+        self.marked.mark(crowded.iter().filter(|chunk| added.contains(&chunk.key)));
         Ok(outcome)
     }
 }
@@ -82,7 +82,8 @@ impl Work for DomainBalance {
         let mut crowded = self.marked.take_page(&view)?;
         drop(view);
         crowded.retain(|chunk| is_crowded(chunk, &domains));
-        let is_in_one = |chunk: &ChunkView| chunk.stripe.is_none() && Spread::of_chunk(chunk).domains() == 1;
+        let is_in_one =
+            |chunk: &ChunkView| chunk.own_stripe().is_none() && Spread::of_chunk(chunk).domains() == 1;
         if domains.domains() > 1 && crowded.iter().any(is_in_one) {
             manager.note_repair(RepairEvent::Spreading);
         }
