@@ -34,10 +34,12 @@ pub struct AttachedPolicy {
 }
 
 impl AttachedPolicy {
-    /// Whether its Allows count in this bucket.
+    /// Whether its Allows count in this bucket. None does before the bucket's first import is finished, because only that brings the
+    /// Denies which the source has for the bucket.
     pub fn reaches(&self, bucket: &v1::BucketRow) -> bool {
         let is_named = |reach: &v1::PolicyReach| reach.bucket_ids.chunks(16).any(|id| id == bucket.bucket_id);
         self.row.owner == bucket.owner
+            && bucket.open_import().is_none_or(|import| import.finished_unix_ms != 0)
             && (bucket.created_position > self.position || self.row.reach.as_ref().is_none_or(is_named))
     }
 

@@ -203,6 +203,25 @@ fn an_imported_policy_reaches_its_buckets_and_later_ones() {
     assert_eq!(team.buckets_of(&team.world.viewer(team.bob)), ["later", "photos"]);
 }
 
+/// A later import showed a new bucket to the holders of `readwrite` while it was copied, before their Denies had arrived.
+#[test]
+fn no_allow_reaches_a_bucket_until_its_first_import_is_finished() {
+    let mut team = team();
+    team.world.ok(CLUSTER, Kind::Tick(v1::Tick { millis: 1, unix_ms: 1 << 40, ..Default::default() }));
+    team.give("rw", team.bob, vec![allow("s3:*", "*")]);
+    team.by_ann(bucket("payroll", 3, 0));
+    let mut run = |kind: Kind| {
+        let (principal_id, unix_ms) = (team.world.admin.to_vec().into(), 1 << 40);
+        let command = v1::Command { principal_id, unix_ms, kind: Some(kind), ..Default::default() };
+        assert_eq!(team.world.command(command).error, None);
+        team.buckets_of(&team.world.viewer(team.bob))
+    };
+    let open = v1::OpenImport { name: "payroll".into(), source: "minio".into(), ..Default::default() };
+    assert_eq!(run(Kind::OpenImport(open.clone())), ["photos"]);
+    assert_eq!(run(Kind::FinishImport(v1::FinishImport { name: "payroll".into() })), ["payroll", "photos"]);
+    assert_eq!(run(Kind::OpenImport(v1::OpenImport { reopen: true, ..open })), ["payroll", "photos"]);
+}
+
 #[test]
 fn the_policies_of_a_group_count_until_it_is_removed() {
     let mut team = team();
