@@ -129,6 +129,8 @@ async fn inherited(client: &Client, path: &str) -> Result<PutOptions, Fault> {
         content_type: info.content_type,
         user_metadata: info.user_metadata.into_iter().filter(|(name, _)| !describes_content(name)).collect(),
         tags: info.tags.into_iter().collect(),
+        // Only the server can pass hidden tags on.
+        edit: info.tags_hidden.then(Default::default),
         ..Default::default()
     })
 }

@@ -189,6 +189,11 @@ async fn rewrite(
     if_version: Option<u64>,
 ) -> Result<Response, S3Error> {
     let info = &source.info;
+    if info.tags_hidden && own.tags.is_none() {
+        let message = "a copy that changes the encryption or the checksum keeps tags only with s3:GetObjectTagging on the \
+                       source: get that right, or send x-amz-tagging-directive: REPLACE";
+        return Err(S3Error::new("AccessDenied", message));
+    }
     let (content_type, user_metadata) = own.metadata.unwrap_or_else(|| source.metadata());
     let tags = own.tags.unwrap_or_else(|| info.tags.clone().into_iter().collect());
     let options =

@@ -76,6 +76,8 @@ impl Transfers<'_> {
                 options.user_metadata =
                     info.user_metadata.into_iter().filter(|(name, _)| outlives_content(name)).collect();
                 options.tags = info.tags.into_iter().collect();
+                // Only the server can pass these on, and a policy may hide the file by them.
+                options.edit = info.tags_hidden.then(Default::default);
                 // This is what S3 tools send when they know no type.
                 if !info.content_type.ends_with("/octet-stream") {
                     options.content_type = info.content_type;

@@ -31,12 +31,15 @@ impl Session {
             let version = (of_versions && !listed.current).then_some(listed.version);
             match query::find_by_path(view, session.viewer()?, &listed.path.parse()?, version, Action::Read) {
                 Ok(found) => {
-                    let v1::FileInfo { content_type, user_metadata, tags, .. } =
+                    let v1::FileInfo { content_type, user_metadata, tags, tags_hidden, .. } =
                         session.full_info(view, &found, 0)?;
                     (listed.content_type, listed.user_metadata, listed.tags) =
                         (content_type, user_metadata, tags);
+                    listed.tags_hidden = tags_hidden;
                 }
-                Err(error) if error.code.is_not_found() || error.code == ErrorCode::PermissionDenied => {}
+                Err(error) if error.code.is_not_found() || error.code == ErrorCode::PermissionDenied => {
+                    listed.tags_hidden = !listed.deleted;
+                }
                 Err(error) => return Err(error),
             }
         }

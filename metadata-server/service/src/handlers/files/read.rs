@@ -140,7 +140,9 @@ impl Session {
             info.content_hash =
                 root.content_hash.map(|hash| bytes::Bytes::copy_from_slice(&hash)).unwrap_or_default();
             info.etag = etag.clone();
-            info.tags = self.visible_tags(kv, found, row)?.unwrap_or_default().into_iter().collect();
+            let tags = self.visible_tags(kv, found, row)?;
+            info.tags_hidden = tags.is_none();
+            info.tags = tags.unwrap_or_default().into_iter().collect();
         }
         Ok(info)
     }
