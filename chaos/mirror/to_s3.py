@@ -1,7 +1,9 @@
 """A mirror to a real MinIO, whose program is MINIO."""
 
+import json
 import os
 import random
+import re
 import secrets
 import socket
 import subprocess
@@ -11,7 +13,7 @@ from pathlib import Path
 import botocore.exceptions
 from helpers import until
 from s3_helpers import connect, first_gateway, without_expect
-from sites import Follower, forget_checkpoints, run_cases, site
+from sites import Cluster, Follower, forget_checkpoints, run_cases, site
 
 CREDENTIALS = Path("minio.env").absolute()
 TWENTY = {f"f{number:02}": f"first {number}".encode() for number in range(20)}
@@ -269,6 +271,78 @@ def a_source_that_went_back():
     assert objects("back") == before
 
 
+def reader(bucket, *statements):
+    """The site as a managed user sees it who has these statements: an effect, actions, and a pattern of keys."""
+    site.run("user", "add", bucket, "--managed", "--key-file", str(site.dir / f"{bucket}.key"))
+    config = re.sub(r"(?m)^api_key_file *=.*", f'api_key_file = "{bucket}.key"', Path(site.config).read_text())
+    (site.dir / f"{bucket}.toml").write_text(config)
+    set_policy(bucket, *statements)
+    site.run("policy", "attach", bucket, bucket)
+    return Cluster(site.dir, f"{bucket}.toml")
+
+
+def set_policy(bucket, *statements):
+    arn = f"arn:aws:s3:::{bucket}"
+    written = [{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": arn}]
+    for effect, actions, keys in statements:
+        written.append({"Effect": effect, "Action": actions.split(), "Resource": f"{arn}/{keys}"})
+    Path("policy.json").write_text(json.dumps({"Statement": written}))
+    site.run("policy", "put", bucket, "policy.json")
+
+
+def a_change_of_rights_hides_no_rollback():
+    """The feed of such a user begins at the last change of its rights. The mirror took a lost file for deleted."""
+    reads = ("Allow", "s3:GetObject s3:GetObjectTagging", "*")
+    mirrored("rights", TWENTY, "--keep", "0")
+    user = reader("rights", reads)
+
+    def one_pass(*more, **expected):
+        return user.run("mirror", "rights", *flags(), "--incremental", *more, **expected)
+
+    site.run("rm", "dfs://rights/f19")
+    one_pass()
+    set_policy("rights", reads, reads)
+    one_pass("--delete", deleted=1)
+    with tempfile.TemporaryDirectory() as folder:
+        site.snapshot(folder)
+        site.put("rights", {"late": "the only copy"})
+        one_pass("--delete", copied=1)
+        site.roll_back(folder)
+    site.put("rights", {f"after/{number}": "x" for number in range(30)})
+    for number in range(10):
+        set_policy("rights", *[reads] * (number % 2 + 1))
+    for _ in range(2):
+        [stop] = one_pass("--delete", exits=(4,))["failed"]
+        assert stop["code"] == "source_diverged" and objects("rights")["late"] == b"the only copy", stop
+        # A pass that deletes nothing does not make the mirror forget.
+        one_pass()
+    user.run("mirror", "rights", *flags(), "--delete", "--force", deleted=1)
+    one_pass("--delete", failures=0)
+
+
+def labels_that_the_mirror_may_not_read():
+    """The mirror took them for absent: it stripped the copies, or made them without tags, and was in sync."""
+    site.run("bucket", "create", "labels")
+    labels = {"Tagging": "class=secret", "ContentType": "text/csv"}
+    put(gateway, "labels", {"hr/old": b"1"}, **labels)
+    put(gateway, "labels", {"plain": b"2"})
+    mirror("labels", copied=2)
+    put(gateway, "labels", {"new": b"3"}, **labels)
+
+    def fails_for(*keys):
+        report = user.run("mirror", "labels", *flags(), exits=(1, 5), synced_as_of=None)
+        assert sorted(one["path"] for one in report["failed"]) == [f"dfs://labels/{key}" for key in keys], report
+        assert s3.head_object(Bucket="labels", Key="hr/old")["ContentType"] == "text/csv"
+        assert s3.get_object_tagging(Bucket="labels", Key="hr/old")["TagSet"]
+
+    user = reader("labels", ("Allow", "s3:GetObject", "*"))
+    fails_for("hr/old", "new")
+    assert "new" not in objects("labels")
+    set_policy("labels", ("Allow", "s3:GetObject s3:GetObjectTagging", "*"), ("Deny", "s3:GetObject", "hr/*"))
+    fails_for("hr/old")
+    assert s3.get_object_tagging(Bucket="labels", Key="new")["TagSet"]
+
+
 if __name__ == "__main__":
     try:
         minio.start()
@@ -285,6 +359,8 @@ if __name__ == "__main__":
                 through_an_outage,
                 the_source_as_its_own_destination,
                 a_source_that_went_back,
+                a_change_of_rights_hides_no_rollback,
+                labels_that_the_mirror_may_not_read,
             ]
         )
     finally:

@@ -40,6 +40,10 @@ pub(super) struct Verified {
     pub position: u64,
     /// The exceptions: versions of copies whose key the source lacked, and which a mirror without `--delete` left alone.
     pub unproven: BTreeSet<u64>,
+    /// A mark of the source's history behind all copies. It shows a rollback that the feed no longer does, because the feed was
+    /// trimmed or the mirror's rights have changed. Releases up to 1.0.0-rc.1 neither write nor give one.
+    #[serde(default)]
+    pub history: Option<String>,
 }
 
 impl Verified {
@@ -139,7 +143,7 @@ mod tests {
         let mut file =
             CheckpointFile { dir: Some(dir.path().join("mirror")), name: "x.json".into(), unsaved: None };
         let bucket = |id: u8| v1::Bucket { bucket_id: vec![id; 16].into(), ..v1::Bucket::default() };
-        let verified = Verified { position: 9, unproven: [7].into() };
+        let verified = Verified { position: 9, unproven: [7].into(), history: None };
         assert_eq!([6, 7, 9, 10].map(|version| verified.covers(version)), [true, false, true, false]);
         let checkpoint = Checkpoint { verified: Some(verified), ..file.load(&bucket(1)) };
         file.save(&checkpoint).unwrap();

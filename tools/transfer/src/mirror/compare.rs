@@ -145,7 +145,9 @@ impl Comparison<'_> {
 
     async fn compare(&self, path: String, (file, copy): FilePair) -> Result<Change, CliError> {
         let mut action = self.rules.action(file.as_ref(), copy.as_ref());
-        if let (None | Some(Action::Relabel), Some(file), Some(copy)) = (action, &file, &copy) {
+        let failure = file.as_ref().and_then(|file| self.source.ensure_labels_shown(file).err());
+        if let (None | Some(Action::Relabel), Some(file), Some(copy), None) = (action, &file, &copy, &failure)
+        {
             // A fail-back trusts the markers of all copies that a clean pass has seen, so a newer one is compared.
             let is_same = if self.synced.is_some_and(|synced| copy.version > synced.destination_position) {
                 self.destination.is_unedited_copy((self.source, file), copy).await
@@ -163,6 +165,6 @@ impl Comparison<'_> {
             (Some(Action::Copy | Action::Delete), Some(copy)) => !self.may_destroy(copy).await?,
             _ => false,
         };
-        Ok(Change { path, action, file, copy, destroys_only_copy, ..Change::default() })
+        Ok(Change { path, action, file, copy, destroys_only_copy, failure, ..Change::default() })
     }
 }

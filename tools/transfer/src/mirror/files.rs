@@ -5,7 +5,7 @@ use std::future::ready;
 
 use dfs_client::v1::{self, FileInfo};
 use dfs_client::{
-    BucketOptions, Client, ErrorCode, Listing, Progress, PutOptions, ReadRange, ReadStream, Source,
+    BucketOptions, Client, DfsError, ErrorCode, Listing, Progress, PutOptions, ReadRange, ReadStream, Source,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
@@ -95,8 +95,19 @@ impl Side<'_> {
     pub async fn open(&self, path: &str, size: u64) -> Result<Option<ReadStream>, CliError> {
         match share_memory(self.client, size).open_read(path, ReadRange::default()).await {
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
-            content => content.map(Some).map_err(|error| self.error(error)),
+            Err(error) => Err(self.error(error)),
+            Ok(content) => self.ensure_labels_shown(&content.info).map(|()| Some(content)),
         }
+    }
+
+    /// Labels that the caller may not read look like none. A copy would lose them, and a policy may hide the file by its tags.
+    pub fn ensure_labels_shown(&self, file: &FileInfo) -> Result<(), CliError> {
+        if !file.tags_hidden {
+            return Ok(());
+        }
+        let message = "this key may not read the file or its tags, so the file is left as it is on both sides: allow \
+                       s3:GetObject and s3:GetObjectTagging";
+        Err(self.error(DfsError::new(ErrorCode::PermissionDenied, message)))
     }
 
     /// Reads the file if its writer gave no hash, as in a multipart upload.

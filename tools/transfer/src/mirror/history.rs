@@ -2,7 +2,8 @@
 //! If not, the cluster went back in time, and the other cluster has the only copy.
 //!
 //! The evidence is the cluster's own, so it also covers what happened while no mirror ran: the versions that it keeps, and its change
-//! feed, which refuses every cursor from before a recovery, however old.
+//! feed, which refuses every cursor from before a recovery, however old. A rollback that no server has noticed leaves no such floor.
+//! Where the feed does not show the version either, the checkpoint's mark of the history decides.
 
 use std::collections::HashMap;
 
@@ -32,6 +33,15 @@ pub(super) enum Refusal {
     Diverged,
     /// The changes are not shown any more, and there was no recovery since.
     Trimmed,
+}
+
+/// What a cluster says to the mark of a checkpoint.
+#[derive(PartialEq, Eq)]
+pub(super) enum MarkCheck {
+    /// It went back in time, or was recovered, since the mark was taken.
+    Lost,
+    /// Nothing shows that. With its mark for now, if it gives one.
+    Continued(Option<String>),
 }
 
 /// A reason that is not known here counts as the worst.
@@ -93,10 +103,39 @@ impl History<'_> {
                 };
                 Ok(page.changes.iter().any(wrote_it) || self.key_had(version, copy).await?)
             }
+            FeedRead::Refused(_) if verified.is_some_and(|one| one.unproven.contains(&version)) => Ok(false),
+            FeedRead::Refused(_) if self.has_lost_mark(verified).await? => Ok(false),
             FeedRead::Refused(_) if self.continues(before).await? => Ok(true),
             FeedRead::Refused(_) => match verified.filter(|verified| verified.covers(version)) {
                 Some(verified) => self.continues(verified.position).await,
                 None => Ok(false),
+            },
+        }
+    }
+
+    pub async fn has_lost_mark(&self, verified: Option<&Verified>) -> Result<bool, CliError> {
+        match verified.and_then(|verified| verified.history.as_deref()) {
+            Some(mark) => Ok(self.check_mark(Some(mark)).await? == MarkCheck::Lost),
+            None => Ok(false),
+        }
+    }
+
+    pub async fn check_mark(&self, mark: Option<&str>) -> Result<MarkCheck, CliError> {
+        let read = async |mark: Option<v1::HistoryMark>| {
+            let watcher = self.side.client.watch(&self.folder.bucket, &self.folder.prefix(), None);
+            watcher.with_history(mark).read().await
+        };
+        let page = match read(mark.and_then(|mark| mark.parse().ok())).await {
+            // Many restarts make a cluster forget a mark.
+            Err(error) if error.reason() == "history_unknown" => read(None).await,
+            page => page,
+        };
+        match page {
+            Ok(page) => Ok(MarkCheck::Continued(page.history.map(|mark| mark.to_string()))),
+            Err(error) => match refusal(&error) {
+                Some(Refusal::Diverged) => Ok(MarkCheck::Lost),
+                Some(_) => Ok(MarkCheck::Continued(None)),
+                None => Err(self.side.error(error)),
             },
         }
     }

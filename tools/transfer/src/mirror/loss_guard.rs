@@ -51,7 +51,8 @@ impl Comparison<'_> {
 
 /// A file that cannot be copied is noted as an added one that fails. So the delete of its old name waits, and it is no twin.
 fn is_noted(change: &Change) -> bool {
-    change.failure.is_some() || change.action.is_some_and(|action| action != Action::Relabel)
+    (change.failure.is_some() && change.copy.is_none())
+        || change.action.is_some_and(|action| action != Action::Relabel)
 }
 
 /// `file` comes with its version at the source.

@@ -279,8 +279,8 @@ impl<'a> Mirror<'a> {
                 && self.destination.has_copies(&folder).await?
             {
                 let message = format!(
-                    "the source has lost this bucket, and its copies stay. {} brings them back. If the bucket was removed on \
-                     purpose, remove it at the destination too, or run one pass with --force",
+                    "the source has lost this bucket, or the mirror's key may no longer see it. Its copies stay, and {} brings \
+                     them back. If the bucket was removed on purpose, remove it at the destination too, or run one pass with --force",
                     self.destination.ways_back().0
                 );
                 report.fail(&folder.folder(), stop(SOURCE_DIVERGED, message));

@@ -19,6 +19,7 @@ use super::compare::Comparison;
 use super::delete_guard::is_near_mass_delete;
 use super::failover::Failover;
 use super::files::{Side, Transfers};
+use super::history::MarkCheck;
 use super::loss_guard::LossGuard;
 use super::losses::Losses;
 use super::marker::Markers;
@@ -225,15 +226,24 @@ impl Pass<'_> {
     ) -> Result<Option<u64>, CliError> {
         let skipped = next.tracking.as_ref().map_or(0, |tracking| tracking.pending.len() as u64);
         let failures = report.failures;
-        let unfinished =
+        let mut unfinished =
             Checkpoint { tracking: stored.tracking.clone().filter(|_| !is_full), ..stored.clone() };
+        let has_changes = !survey.changes.is_empty();
+        let went_back = (has_changes || is_full) && !renew_mark(comparison, &mut next).await?;
+        // What a forced pass gives up is not verified before it is gone.
+        if has_changes && !self.options.force {
+            unfinished.verified.clone_from(&next.verified);
+            if guard.is_none() {
+                self.save(file, &unfinished);
+            }
+        }
         let applied =
             self.change(comparison, (&mut *file, unfinished), &mut survey, guard.as_ref(), report).await?;
         if let Some(guard) = guard {
             next.losses = guard.after(&applied);
         }
         let Applied { failed, new_copies, deleted, writes, .. } = applied;
-        let mut is_clean = report.failures == failures && skipped == 0;
+        let mut is_clean = report.failures == failures && skipped == 0 && !went_back;
         report.failures += if more_until.is_none() { skipped } else { 0 };
         if self.options.dry_run {
             return Ok(None);
@@ -267,6 +277,10 @@ impl Pass<'_> {
                 destination_position,
                 own_files,
             });
+        }
+        // Once more, since a file is sent in the version that it has by then. If the source has gone, the first mark stays.
+        if has_changes {
+            renew_mark(comparison, &mut next).await.ok();
         }
         self.save(file, &next);
         Ok(next.tracking.map(|tracking| tracking.source.cursor))
@@ -316,6 +330,19 @@ impl Pass<'_> {
             ));
         }
     }
+}
+
+/// Moves the mark of the source's history up to now. False: the source has lost it, so it stays for a full pass to judge.
+async fn renew_mark(comparison: &Comparison<'_>, next: &mut Checkpoint) -> Result<bool, CliError> {
+    let Some(verified) = &mut next.verified else { return Ok(true) };
+    match comparison.history().check_mark(verified.history.as_deref()).await? {
+        MarkCheck::Continued(mark) => verified.history = mark.or(verified.history.take()),
+        MarkCheck::Lost => {
+            next.tracking = None;
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// The paths that others have changed at the destination. Moves the bookmark behind them. None: only a listing can tell.

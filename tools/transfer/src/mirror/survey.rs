@@ -59,6 +59,12 @@ impl Survey {
         self.source_files == 0 && self.deletes == 0
     }
 
+    fn has_all_orphans(&self) -> bool {
+        self.orphans.len() <= MAX_UNPROVEN
+            && !self.overflowed
+            && self.changes.iter().all(|change| change.failure.is_none() || change.copy.is_some())
+    }
+
     /// The destination has copies that a pass with `--delete` would remove, or stop at.
     pub fn has_leftovers(&self) -> bool {
         !self.orphans.is_empty() || self.other_copies.count > 0
@@ -179,19 +185,32 @@ impl Comparison<'_> {
     /// What a survey that has passed the check proves.
     pub async fn verify(&self, survey: &Survey) -> Result<Option<Verified>, CliError> {
         let history = self.history();
+        let went_back = history.has_lost_mark(self.verified).await?;
         if let Some(verified) = self.verified
             && !self.force
+            && !went_back
             && history.continues(verified.position).await?
         {
-            return Ok(Some(verified.clone()));
+            // After a rollback, new files get the numbers of lost versions.
+            let mut verified = verified.clone();
+            if survey.has_all_orphans() {
+                verified.unproven.retain(|version| survey.orphans.contains(version));
+            }
+            return Ok(Some(verified));
+        }
+        if went_back && !self.force && !survey.has_all_orphans() {
+            // The lost mark keeps all copies in doubt.
+            return Ok(self.verified.cloned());
         }
         if survey.orphans.len() > MAX_UNPROVEN {
             return Ok(None);
         }
         let unproven = match survey.orphans.first() {
-            Some(oldest) if !history.continues(oldest.saturating_sub(1)).await? => survey.orphans.clone(),
+            Some(oldest) if went_back || !history.continues(oldest.saturating_sub(1)).await? => {
+                survey.orphans.clone()
+            }
             _ => BTreeSet::new(),
         };
-        Ok(Some(Verified { position: survey.position, unproven }))
+        Ok(Some(Verified { position: survey.position, unproven, history: None }))
     }
 }

@@ -91,6 +91,8 @@ impl<'a> Merge<'a> {
 
     pub async fn step(&self, file: Option<&FileInfo>, copy: &FileInfo) -> Result<Step, CliError> {
         let (site, standby) = (self.site.side, self.standby.side);
+        standby.ensure_labels_shown(copy)?;
+        file.iter().try_for_each(|file| site.ensure_labels_shown(file))?;
         let copied = self.markers.copied_version(copy);
         let put = self.standby_changes.of(&copy.path).put;
         let predates_pass =

@@ -224,7 +224,9 @@ async fn find_deletes<'l>(
             Ok(false) => merge.absence(file).await,
             Err(error) => Err(error),
         };
-        (file, verdict)
+        // A change of tags that cannot be seen would be no conflict.
+        let is_delete = matches!(verdict, Ok(merge::Absence::Deleted));
+        (file, if is_delete { steps.site.ensure_labels_shown(file).and(verdict) } else { verdict })
     });
     let mut verdicts = std::pin::pin!(verdicts.buffer_unordered(CONCURRENT_FILES));
     let mut deletes = Vec::new();
