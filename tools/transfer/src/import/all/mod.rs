@@ -102,7 +102,19 @@ impl<'r> ServerImport<'r> {
                 buckets.iter().map(|one| (one.importer.source.name.clone(), one.importer.bucket.clone()));
             let names = earlier.chain(planned).collect();
             let origin = Origin { endpoint, signing_key: s3.access_key().await, buckets: names };
-            let (here, now) = (principals::directory(&client).await?, SystemClock::new().unix_millis());
+            let (mut here, now) = (principals::directory(&client).await?, SystemClock::new().unix_millis());
+            if here.has_unconverted_users(&origin) {
+                // The caller's policies reach only the caller's buckets.
+                let was_finished = |bucket: &&v1::Bucket| {
+                    bucket.owner_name == destinations.caller
+                        && bucket.import.as_ref().is_some_and(|one| one.finished || one.finished_unix_ms != 0)
+                };
+                let existing = buckets.iter().filter_map(|one| destinations.here(&one.importer.bucket));
+                for bucket in existing.filter(was_finished) {
+                    here.holders
+                        .insert(bucket.name.clone(), principals::holders(&client, &bucket.name).await?);
+                }
+            }
             iam = Some(IamPlan::new(&export, &origin, &here, now, &mut remarks));
         } else {
             remarks.note("users and keys".to_owned(), "are imported only with --iam FILE");
@@ -134,6 +146,12 @@ impl<'r> ServerImport<'r> {
         options: FinishOptions,
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ServerReport, CliError> {
+        if self.iam.as_ref().is_some_and(|iam| iam.reopens_buckets) && !options.allow_incomplete {
+            return Err(CliError::failed(
+                "nothing was changed, because users of an earlier import would gain buckets that they cannot use now",
+            )
+            .with_hint("`dfsctl import --all --dry-run` with the same options names them under `left out`. If they are to have those buckets, add --allow-incomplete"));
+        }
         if let Some(mut iam) = self.iam.take() {
             let mut remarks = std::mem::take(&mut self.remarks);
             principals::narrow(&self.client, &iam, &mut remarks).await?;

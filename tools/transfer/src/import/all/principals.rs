@@ -3,6 +3,8 @@
 //! A new user gets its keys last. So one that an interrupted run leaves half made has no credential, and the next run makes
 //! another. For existing users, `narrow` and `take_rights` come before any policy gets wider or gains a holder in `apply`.
 
+use std::collections::BTreeSet;
+
 use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions, v1};
 use dfs_types::limits::MAX_CREDENTIAL_LIFETIME_MS;
 use dfs_types::{Clock as _, Step, SystemClock};
@@ -39,6 +41,12 @@ pub(super) async fn directory(client: &Client) -> Result<Directory, CliError> {
         directory.policies.push(client.iam_policy(&policy.name).await?);
     }
     Ok(directory)
+}
+
+/// The users who have any access to the bucket.
+pub(super) async fn holders(client: &Client, bucket: &str) -> Result<BTreeSet<String>, CliError> {
+    let entries = client.explain_access(&format!("/{bucket}/")).await?.entries.into_iter();
+    Ok(entries.filter(|entry| entry.kind() == v1::ReaderKind::User).map(|entry| entry.name).collect())
 }
 
 /// Disables users, and replaces the secrets and policies of their keys.
@@ -185,7 +193,7 @@ async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks)
     for group in &user.leaves_last {
         client.set_membership(group, &user.name, false).await?;
     }
-    if user.here.as_ref().is_none_or(|here| !here.managed) {
+    if !user.is_service_account() && user.here.as_ref().is_none_or(|here| !here.managed) {
         match client.set_managed_user(&user.name, true, Some(aws_username(user))).await {
             Ok(_) => {}
             Err(error) if error.code == ErrorCode::FailedPrecondition && user.here.is_some() => {

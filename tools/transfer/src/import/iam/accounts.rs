@@ -14,8 +14,8 @@ use super::policies::{ALLOWS_NOTHING, OF_ROOT, translated};
 use crate::import::remarks::Remarks;
 
 const GAINS_VERSION_LISTS: &str = "it may list object versions that MinIO refuses it, because it has only one of s3:ListBucket \
-    and s3:ListBucketVersions, and its user only the other. To prevent that, take the action out of the key's policy at MinIO for \
-    those buckets, where it has no effect, and export again";
+    and s3:ListBucketVersions, and its user only the other. To prevent that, narrow the key's policy at MinIO to where its \
+    user has the same action, and export again";
 
 #[derive(Clone, Default)]
 pub struct Account {
@@ -95,12 +95,21 @@ impl IamExport {
             let names = of_groups.iter().chain([&*parent]).flat_map(|holder| &holder.policies);
             let of_user: Vec<_> = names.filter_map(|name| list_rights.get(name)).collect();
             if key.ended.is_none()
+                && !has_own_user(access_key)
                 && ListRights::of(&service.session_policy.to_string()).key_gains_version_lists(&of_user)
             {
                 remarks.leave_out(format!("policy of the key {access_key}"), GAINS_VERSION_LISTS);
             }
             if has_own_user(access_key) {
-                separate.push(Account { source: access_key.clone(), keys: vec![key], ..parent.clone() });
+                // With its parent's policies, any other credential of that user would have all of the parent's rights.
+                let (source, keys) = (access_key.clone(), vec![key]);
+                separate.push(Account {
+                    source,
+                    keys,
+                    policies: Vec::new(),
+                    groups: Vec::new(),
+                    ..parent.clone()
+                });
             } else {
                 parent.keys.push(key);
             }

@@ -15,6 +15,17 @@ pub struct Directory {
     pub keys: BTreeMap<String, S3KeyInfo>,
     /// With their documents.
     pub policies: Vec<IamPolicyInfo>,
+    /// For each finished import, the users who have any access to its bucket. Empty unless an earlier release's users are here.
+    pub holders: BTreeMap<String, BTreeSet<String>>,
+}
+
+impl Directory {
+    /// Whether a user has a key from this source, and may still have its rights from shares and compiled statements.
+    pub fn has_unconverted_users(&self, origin: &Origin) -> bool {
+        let imported = self.keys.values().filter(|key| origin.name_in(&key.label).is_some());
+        let names: BTreeSet<&String> = imported.map(|key| &key.user).collect();
+        self.principals.iter().any(|user| !user.managed && names.contains(&user.name))
+    }
 }
 
 /// The server from which an export is.

@@ -12,7 +12,7 @@ use super::attachments::Attachments;
 use super::directory::{Directory, Names, Origin, is_numbered};
 use super::export::IamExport;
 use super::policies::{PlannedPolicy, Policies};
-use crate::import::remarks::Remarks;
+use crate::import::remarks::{Remarks, some_of};
 
 /// A key's expiry is set as a lifetime, so it differs a little from the source's.
 const EXPIRY_SLACK_MS: u64 = 60_000;
@@ -24,6 +24,8 @@ pub struct IamPlan {
     pub groups: Vec<PlannedGroup>,
     /// The cluster's other users. An earlier run may have imported them.
     other_users: BTreeSet<String>,
+    /// A user of an earlier release would gain a bucket, which the operator may have taken away here.
+    pub reopens_buckets: bool,
 }
 
 #[derive(Default)]
@@ -109,12 +111,34 @@ impl IamPlan {
         planner.policies.complete(planner.remarks);
         planner.name_what_has_ended(export, &plan);
         plan.policies = planner.policies.planned.into_values().collect();
+        plan.name_reopened_buckets(here, remarks);
         plan.other_users =
             here.principals.iter().filter(|one| !one.group).map(|one| one.name.clone()).collect();
         for user in &plan.users {
             plan.other_users.remove(&user.name);
         }
         plan
+    }
+
+    /// An earlier release has given a user each bucket that its policies allow, so one that it lacks now was probably taken away.
+    fn name_reopened_buckets(&mut self, here: &Directory, remarks: &mut Remarks) {
+        for user in self.users.iter().filter(|user| user.is_fresh && user.here.is_some()) {
+            let has = |effect: &str, bucket: &str| {
+                self.policies_of(user)
+                    .any(|policy| policy.decides_files(effect, bucket, &user.account.username))
+            };
+            let closed = here.holders.iter().filter(|(_, holders)| !holders.contains(&user.name));
+            let closed = closed.map(|(bucket, _)| bucket);
+            let gained = some_of(closed.filter(|bucket| has("Allow", bucket) && !has("Deny", bucket)));
+            if !gained.is_empty() {
+                let why = format!(
+                    "gains access to {gained}, where it has none now. If you have taken that away here, take it away at the \
+                     source too, and export again"
+                );
+                remarks.leave_out(format!("user {}", user.name), why);
+                self.reopens_buckets = true;
+            }
+        }
     }
 
     /// A policy or group that goes last can gain an Allow in the same run, which the user never had at the source.
@@ -140,7 +164,9 @@ impl IamPlan {
     pub fn needs_statements(&self, name: &str) -> bool {
         let user = self.users.iter().find(|user| user.name == name);
         self.other_users.contains(name)
-            || user.is_some_and(|user| self.attachments_of(user).any(|one| one.is_incomplete))
+            || user.is_some_and(|user| {
+                user.is_service_account() || self.attachments_of(user).any(|one| one.is_incomplete)
+            })
     }
 
     fn attachments_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p Attachments> {
@@ -150,6 +176,11 @@ impl IamPlan {
 }
 
 impl PlannedUser {
+    /// An earlier release has made this user for one service account. It keeps its shares and statements, and gets no policy.
+    pub fn is_service_account(&self) -> bool {
+        self.account.source != self.account.username
+    }
+
     fn may_add(&self) -> bool {
         self.is_fresh
             || self.here.as_ref().is_some_and(|here| self.account.changed_unix_ms > here.created_unix_ms)
@@ -230,9 +261,13 @@ impl<'p> Planner<'p> {
             _ => {}
         }
         if let Some(user) = here.filter(|_| account.source != account.username) {
-            let why =
-                format!("stays a user of its own, so disabling {} does not disable it", account.username);
-            self.remarks.note(format!("user {}", user.name), why);
+            let why = format!(
+                "stays a user of its own, with the rights of its first import. Its parent's policies do not reach it, and \
+                 disabling the parent here does not disable it. Once its application has another key, `dfsctl s3key revoke {} \
+                 --user {}` ends this one",
+                account.source, user.name
+            );
+            self.remarks.leave_out(format!("user {}", user.name), why);
         }
         let name =
             here.map_or_else(|| self.names.take(&valid_name(&account.source)), |user| user.name.clone());
@@ -285,7 +320,7 @@ impl<'p> Planner<'p> {
                 }
                 continue;
             }
-            if !is_member || !user.may_add() || user.account.source != user.account.username {
+            if !is_member || !user.may_add() || user.is_service_account() {
                 continue;
             }
             let why = if earlier.is_some() {

@@ -252,8 +252,17 @@ impl PlannedPolicy {
 
     /// Whether an Allow names the bucket, or keys in it, for this user.
     pub fn names_bucket(&self, bucket: &str, username: &str) -> bool {
-        let mut buckets = self.allowed().flat_map(|one| texts(&one["Resource"])).map(bucket_of);
-        buckets.any(|pattern| minio_policy::matches(&pattern.replace("${aws:username}", username), bucket))
+        self.allowed().any(|one| names_bucket(one, bucket, username))
+    }
+
+    /// Whether a statement with this effect is about reading, listing, writing or deleting files of the bucket.
+    pub fn decides_files(&self, effect: &str, bucket: &str, username: &str) -> bool {
+        let of_files = ["s3:*", "s3:GetObject", "s3:ListBucket", "s3:PutObject", "s3:DeleteObject"];
+        self.statements.iter().any(|one| {
+            one["Effect"] == effect
+                && texts(&one["Action"]).any(|action| of_files.contains(&action))
+                && names_bucket(one, bucket, username)
+        })
     }
 
     /// Whether it allows creating buckets that it does not name one by one.
@@ -271,6 +280,11 @@ impl PlannedPolicy {
 
 fn texts(value: &Value) -> impl Iterator<Item = &str> {
     one_or_many(value).iter().filter_map(Value::as_str)
+}
+
+fn names_bucket(statement: &Value, bucket: &str, username: &str) -> bool {
+    let mut buckets = texts(&statement["Resource"]).map(bucket_of);
+    buckets.any(|pattern| minio_policy::matches(&pattern.replace("${aws:username}", username), bucket))
 }
 
 fn bucket_of(resource: &str) -> &str {

@@ -360,7 +360,7 @@ fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
     files["svcaccts"]["app"] = service_account("ann", policy(&["Allow GetObject *"]));
     let user =
         |name: &str| PrincipalInfo { name: name.into(), created_unix_ms: NOW_UNIX_MS, ..Default::default() };
-    let here = Directory {
+    let mut here = Directory {
         principals: vec![
             PrincipalInfo { groups: vec!["team".into()], ..user("ann") },
             PrincipalInfo { group: true, ..user("team") },
@@ -372,12 +372,28 @@ fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
             .map(|(name, user)| key(name, user, &format!("{name} at http://m")))
             .into(),
         policies: Vec::new(),
+        holders: [("photos".into(), ["ann".into()].into())].into(),
     };
+    let attached = |plan: &IamPlan| -> Vec<String> {
+        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect()
+    };
+    // Bob was taken out of the group here, and the conversion gave him its bucket again with the exit code 0.
+    let (reopening, remarks) = plan(&files, &here);
+    assert!(reopening.reopens_buckets && left_out(&remarks).contains(&"user bob"));
+    for closed in [&["Allow * *", "Deny * photos/*"][..], &["Allow ListAllMyBuckets,GetBucketLocation *"]] {
+        let mut files = files.clone();
+        files["policies"]["q"] = policy(closed);
+        assert!(!plan(&files, &here).0.reopens_buckets, "{closed:?}");
+    }
+
+    here.holders.get_mut("photos").unwrap().insert("bob".into());
     let (plan, remarks) = plan(&files, &here);
-    let users: Vec<_> =
-        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect();
-    assert_eq!(users, ["ann +p", "bob +q", "ann.app +p +q"], "bob must not get the shares of team");
-    assert_eq!((changes(&plan.groups[0].attachments).as_str(), remarks.left_out.len()), ("+q", 0));
+    assert_eq!(attached(&plan), ["ann +p", "bob +q", "ann.app "], "bob must not get the shares of team");
+    assert_eq!(
+        (changes(&plan.groups[0].attachments).as_str(), left_out(&remarks)),
+        ("+q", vec!["user ann.app"])
+    );
+    assert!(plan.needs_statements("ann.app"), "a second key of that user must not get the rights of ann");
     let statement = |sid: &str, users: &[&str]| {
         let users: Vec<_> = users.iter().map(|name| format!("arn:aws:iam:::user/{name}")).collect();
         json!({"Sid": sid, "Principal": {"AWS": users}})
@@ -388,7 +404,7 @@ fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
         statement("ImportedUsers2", &["ann.app"]),
     ];
     let kept = without_compiled(&stored, &|user| plan.needs_statements(user));
-    assert_eq!(kept, [stored[0].clone(), statement("ImportedUsers1", &["former"])]);
+    assert_eq!(kept, [stored[0].clone(), statement("ImportedUsers1", &["former"]), stored[2].clone()]);
 }
 
 #[test]
