@@ -251,6 +251,36 @@ def the_report_names_each_way_in():
     assert verdicts == "no no no no" and "shared with ann" in why and "disabled" in why
 
 
+def tags_that_a_writer_may_not_read_are_not_dropped():
+    """A sync took them for none, so an edit lifted the Deny that hid the file by its tag."""
+    root, editor = s3(), new_user("editor", "--managed")
+    root.create_bucket(Bucket="tagged")
+    root.put_object(Bucket="tagged", Key="pay", Body=b"old", Tagging="class=secret")
+    give("edits", "editor", statement("Allow", "s3:GetObject s3:PutObject s3:ListBucket", "tagged", "tagged/*"))
+    dfsctl("--config editor.toml sync dfs://tagged/ synced")
+    Path("synced/pay").write_text("newer")
+    dfsctl("--config editor.toml sync synced dfs://tagged/")
+    assert root.get_object(Bucket="tagged", Key="pay")["Body"].read() == b"newer"
+    assert allowed(editor.copy_object, "tagged/copy", CopySource="tagged/pay")
+    for key in ["pay", "copy"]:
+        assert root.get_object_tagging(Bucket="tagged", Key=key)["TagSet"] == [{"Key": "class", "Value": "secret"}]
+    rewritten = {"CopySource": "tagged/pay", "ChecksumAlgorithm": "SHA256"}
+    assert not allowed(editor.copy_object, "tagged/other", **rewritten)
+    assert allowed(editor.copy_object, "tagged/other", TaggingDirective="REPLACE", **rewritten)
+    assert allowed(root.copy_object, "tagged/other", **rewritten)
+
+
+def a_new_owner_brings_policies_whose_holders_are_named():
+    new_user("leaver").create_bucket(Bucket="left")
+    s3("leaver").put_object(Bucket="left", Key="part/a", Body=b"x")
+    dfsctl("share grant dfs://left/part/ viewer --read")
+    gained = dfsctl("bucket set left --owner admin").stderr
+    assert "open left to" in gained and "viewer" in gained and "--owner leaver" in gained, gained
+    lost = dfsctl("bucket set left --owner leaver").stderr
+    assert "has ended" in lost and "viewer" in lost and "open left" not in lost, lost
+    assert "viewer" not in dfsctl("bucket set left --owner leaver").stderr
+
+
 CASES = [
     the_steps_of_the_guide,
     only_administrators_write_policies_and_only_managers_see_access,
@@ -261,6 +291,8 @@ CASES = [
     the_policy_of_a_key_only_narrows,
     a_deny_suspends_a_link_and_a_lost_allow_ends_it,
     the_report_names_each_way_in,
+    tags_that_a_writer_may_not_read_are_not_dropped,
+    a_new_owner_brings_policies_whose_holders_are_named,
 ]
 
 with own_cluster(gateways=1):

@@ -64,7 +64,7 @@ fn text(report: &AccessReport, is_folder: bool) -> String {
     table::table(["WHO", "READ", "LIST", "WRITE", "DELETE", "WHY"], &[], rows)
 }
 
-fn who(entry: &v1::AccessEntry) -> String {
+pub(crate) fn who(entry: &v1::AccessEntry) -> String {
     let name = &entry.name;
     match entry.kind() {
         ReaderKind::Public => "the public".to_owned(),

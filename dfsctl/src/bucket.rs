@@ -15,6 +15,7 @@ use crate::access_level::{Share, actions_text};
 use crate::bucket_conversion::Backlog;
 use crate::cors::{self, CorsArgs};
 use crate::file::lock;
+use crate::handover::Handover;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
 use crate::lost_links::{self, LinkScope};
@@ -336,7 +337,11 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             }
             let stops_rising = settings.copies.is_some_and(|copies| copies < Policy::resolved(None).target)
                 && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));
+            let handover = Handover::before(&client, &name, &options.owner).await;
             let mut bucket = client.set_bucket(&name, options).await?;
+            if let Some(handover) = handover {
+                handover.name_changes(&client, &bucket, context).await;
+            }
             if stops_rising {
                 context.output.note(format!(
                     "the copies of {name} no longer rise when disks join: raise them then with `--copies`"

@@ -15,6 +15,7 @@ mod examples;
 mod explain;
 mod file;
 mod folder_grant;
+mod handover;
 mod iam_policy;
 mod import;
 mod invitation;
