@@ -73,7 +73,7 @@ def every_disk_lost():
     said = dfsctl(f"serve x y z {RESTORE}").stdout
     start, *others = (shlex.split(line)[1:] for line in said.splitlines() if line.startswith("  dfsctl "))
     assert start[0] == "serve", said
-    assert "withdrawn publications work again" in said and "share ls" in said, said
+    assert "withdrawn publications work again" in said and "share ls" in said and "policy ls" in said, said
     refused("x y z d", "before and after a restore")
     server = serve(*start[1:]).says("whose secret is not in")
     ledger.verify()

@@ -8,7 +8,8 @@ use crate::{Condition, Finding, Remedy, Setup, Step, Supervisor, text};
 /// Writes that a finding names.
 const MAX_NAMED: usize = 5;
 const REVOKE_AGAIN: &str = "revoke again what the older state has brought back: `dfsctl user ls`, `dfsctl apikey ls`, `dfsctl s3key ls`, \
-                            `dfsctl share ls` and `dfsctl ipfs publications` list users, keys, links and publications";
+                            `dfsctl share ls` and `dfsctl ipfs publications` list users, keys, links and publications, and \
+                            `dfsctl access dfs://BUCKET/` shows what the older shares and policies allow";
 const REVOKE_NOW: &str = "keys, users, links and publications that were revoked since the snapshot work again: revoke them now, which \
                           holds in either state";
 
