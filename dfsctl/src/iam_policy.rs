@@ -165,7 +165,7 @@ async fn attach(
     });
     context.output.result(&value, || match attached {
         true => format!("{name} is attached to {with}. Its Allows reach {}", reach_of(&policy)),
-        false => format!("{name} is not attached to {with}"),
+        false => format!("{name} is now detached from {with}"),
     })
 }
 

@@ -188,7 +188,10 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     links.ended_lines().iter().for_each(|line| context.output.note(line));
     links.outcome(context.output)?;
     if as_of.is_none() && all.report.files.is_empty() && all.report.failed.is_empty() {
-        context.output.note("nothing there was deleted; --as-of also brings back what was overwritten");
+        context.output.note(
+            "no deleted file was found there. --as-of also brings back what was overwritten. A policy does not open the \
+             trash: ask the bucket's owner if you have your rights from one",
+        );
     }
     if moved > 0 {
         context
