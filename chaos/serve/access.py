@@ -17,10 +17,14 @@ os.environ["DFSCTL_CONFIG"] = str(DISK / "metadata/dfsctl.toml")
 
 
 def free_ports():
-    """Below those that the kernel hands out, so that they stay free between two starts."""
+    """Below those that the kernel hands out, so that they stay free between two starts.
+
+    They are also away from other listeners, near which a stopped server of another scenario may have its port.
+    """
     for port in random.sample(range(10000, 20000), 1000):
         try:
-            socket.create_server(("127.0.0.1", port)).close()
+            for near in range(port - 50, port + 50):
+                socket.create_server(("127.0.0.1", near)).close()
         except OSError:
             continue
         yield port

@@ -3,8 +3,10 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -95,13 +97,16 @@ pub struct Cluster {
     bin: PathBuf,
     settings: BTreeMap<String, String>,
     keep: bool,
+    /// `dev up` gives a new cluster ports near which nothing listens. This listens just below ours, so that another scenario does
+    /// not get them while all our servers are down.
+    port_guard: OnceLock<TcpListener>,
 }
 
 impl Cluster {
     /// Starts a new cluster and waits until it is ready.
     pub fn start(options: &ClusterOptions) -> Result<Self> {
         let cluster = Self::prepare(options)?;
-        checked("dev up", cluster.up_command(options).output()?)?;
+        cluster.up(&mut cluster.up_command(options))?;
         Ok(cluster)
     }
 
@@ -114,6 +119,7 @@ impl Cluster {
             bin: binaries()?,
             settings: options.settings.clone(),
             keep: std::env::var_os("CHAOS_KEEP").is_some(),
+            port_guard: OnceLock::new(),
         })
     }
 
@@ -130,6 +136,23 @@ impl Cluster {
         up
     }
 
+    /// Runs a command line of `dev up`.
+    pub(crate) fn up(&self, command: &mut Command) -> Result<()> {
+        checked("dev up", command.output()?)?;
+        // If the port is taken, it is by this guard, or by a listener that has the same effect.
+        if let Ok(guard) = TcpListener::bind((Ipv4Addr::LOCALHOST, self.first_port()? - 1)) {
+            self.port_guard.get_or_init(|| guard);
+        }
+        Ok(())
+    }
+
+    /// The lowest port of the servers. The others follow it.
+    pub(crate) fn first_port(&self) -> Result<u16> {
+        let addresses = self.processes()?.into_iter().flat_map(|process| process.addresses.into_values());
+        let ports = addresses.filter_map(|address| Some(address.parse::<SocketAddr>().ok()?.port()));
+        ports.min().context("cluster.json has no address")
+    }
+
     /// Runs `dev up` on the existing folder, which starts all servers that do not run.
     pub fn up_again(&self) -> Result<()> {
         self.up_with(&self.bin)
@@ -138,7 +161,7 @@ impl Cluster {
     /// The same with the programs of another release. If there is no cluster yet, it makes one as that release usually does.
     pub fn up_with(&self, programs: &Path) -> Result<()> {
         let mut up = self.command_of(programs, ["dev", "up", "--detach", "--wait", UP_SECONDS, "--data-dir"]);
-        checked("dev up", up.arg(self.data_dir()).output()?).map(drop)
+        self.up(up.arg(self.data_dir()))
     }
 
     pub fn data_dir(&self) -> PathBuf {

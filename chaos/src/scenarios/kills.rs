@@ -1,5 +1,6 @@
 //! Processes killed with SIGKILL while a file goes in.
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::Child;
 use std::time::Duration;
@@ -147,6 +148,11 @@ fn everything_mid_put(context: &Context) -> Result<()> {
     cluster.kill_all()?;
     let output = put.wait_with_output()?;
     ensure!(!output.status.success(), "a put succeeded on a cluster that was killed under it");
+    let first = cluster.first_port()?;
+    ensure!(
+        (first - 1..=first).any(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_err()),
+        "nothing listens near port {first}, so the cluster of another scenario may take it"
+    );
     cluster.up_again()?;
     for (label, length) in [("small", 1000), ("medium", 100_000), ("large", 50 << 20)] {
         check_back(&cluster, context.seed, label, length)?;

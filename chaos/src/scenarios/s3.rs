@@ -103,7 +103,7 @@ fn real_clients(_: &Context) -> Result<()> {
     let python = needs::installed("venv.sh", "chaos/s3/requirements.txt")?;
     let options = ClusterOptions::default().gateways(2);
     let cluster = Cluster::prepare(&options)?;
-    checked("dev up", cluster.up_command(&options).arg("--lifecycle-day=2s").output()?)?;
+    cluster.up(cluster.up_command(&options).arg("--lifecycle-day=2s"))?;
     Users::new(&cluster, &python)?.program("real_clients.py", &[])?;
     let web = &cluster.role("gateway")?[0].addresses["web"];
     ensure!(stranger::get(&cluster, &format!("https://{web}/b/real-clients/font.woff?v=4"), &[])? == b"font");

@@ -98,7 +98,7 @@ fn upgrade(context: &Context, early: bool) -> Result<()> {
     bench.compress(reads_compressed)?;
     // Only now, because a gateway adds a key to dfsctl.toml that the dfsctl of a release without gateways refuses.
     if cluster.role("gateway")?.is_empty() {
-        checked("dev up", cluster.up_command(&ClusterOptions::default().gateways(1)).output()?)?;
+        cluster.up(&mut cluster.up_command(&ClusterOptions::default().gateways(1)))?;
         bench.through_gateways("first-gateway")?;
     }
     bench.publish()?;
