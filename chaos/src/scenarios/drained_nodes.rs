@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use dfs_types::Position;
 
 use super::{Context, Scenario};
 use crate::cluster::{Cluster, ClusterOptions};
@@ -121,7 +122,16 @@ fn removal_after_restore(cluster: &Cluster, seed: u64) -> Result<()> {
     cluster.dfsctl([Path::new("cluster"), Path::new("backup"), &saved])?;
     cluster.dfsctl(["node", "resume", "n1"])?;
     cluster.dfsctl(["bucket", "create", "later", "--copies=3"])?;
+    let later = cluster.json(["cluster", "status"])?["position"].as_u64().context("a position")?;
     put(cluster, seed, "later", 2)?;
+    // It learns of entries from heartbeats, and release programs can get here between two of them.
+    let history = cluster.process("n1")?.data_dir.join("HISTORY");
+    until("n1 to note an entry that the backup lacks", PATIENCE, || {
+        let text = std::fs::read_to_string(&history)?;
+        let noted: u64 = text.split(' ').next().unwrap_or_default().parse()?;
+        ensure!(noted >= Position(later).log_index(), "it has noted {noted}");
+        Ok(())
+    })?;
     cluster.kill_these(&n1)?;
     replace_all_members(cluster)?;
     cluster.dfsctl([Path::new("cluster"), Path::new("restore"), &saved])?;
