@@ -90,7 +90,10 @@ def autonat_public():
     wait("the root to be announced", lambda: cluster.json("dht")["announced"] == 1, 40)
     wait_for_reachability(cluster, "public")
     wait("the bridge to serve the DHT", lambda: serves_dht(hub, cluster))
-    kubo = Kubo(Router("router", "10.2.0", internet).add("kubo"), {"Bootstrap": hub.addresses()})
+    # With a bootstrap peer, Kubo can reach the bridge before its own Bitswap has started. It then never asks the bridge
+    # for a block (https://github.com/ipfs/boxo/pull/1201). So it joins the DHT only when it is ready.
+    kubo = Kubo(Router("router", "10.2.0", internet).add("kubo"), {})
+    kubo.run("swarm", "connect", *hub.addresses())
     kubo.find(cid, cluster.id)
     assert kubo.cat(cid) == content("ours", SIZE)
     assert cluster.peer(kubo.id)["connection"] == "direct"
