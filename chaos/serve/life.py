@@ -30,7 +30,7 @@ last digit gives the disks of the first start:
 
 A seed fixes the slips, but not the timing. Variables:
 
-    CHAOS_SEEDS     7, or 7,9, or 0..20. Default: the seeds of CI, and two more with CHAOS_FULL
+    CHAOS_SEEDS     7, or 7,9, or 0..20. Default: the seeds of CI, and three more with CHAOS_FULL
     CHAOS_MINUTES   new seeds for so long
     CHAOS_JOBS      so many lives at once, each in its own namespaces
 
@@ -49,7 +49,8 @@ from seeded import run_seeds
 
 CI_SEEDS = "32,35"
 # Two members from before a restore outvote the third (1005). Two disks are swapped for empty ones at once (1024).
-FULL_SEEDS = f"{CI_SEEDS},1005,1024"
+# Two members from before a metadata disk was added outvote it (669518411).
+FULL_SEEDS = f"{CI_SEEDS},1005,1024,669518411"
 LIMIT_SECONDS = 900
 
 

@@ -298,6 +298,64 @@ def added_to_three_members() -> None:
     server.stop()
 
 
+def outvote_added_disk() -> tuple[Ledger, list[str], str]:
+    """Two members return from before s joined, and are a quorum. Also returns their keys, and the advice of `serve`."""
+    machine("abcs")
+    server, ledger = start("a b c"), Ledger("a")
+    put(ledger)
+    server.stop()
+    older_keys = list(ledger.keys)
+    for disk in "bc":
+        shutil.copytree(f"{disk}/metadata/member", f"{disk}.older", symlinks=True)
+    server = start(f"a b c {ONE}")
+    names = await_members("sbc")
+    put(ledger)
+    server.stop()
+    for disk in "bc":
+        shutil.rmtree(f"{disk}/metadata/member")
+        shutil.copytree(f"{disk}.older", f"{disk}/metadata/member", symlinks=True)
+    # So s does not lead when it meets them. They would give way to a leader.
+    pull("b")
+    server = Server(*f"a b c {ONE}".split()).says("waiting for the metadata servers")
+    put_in_again("b")
+    server.says("stop this server, run").stop()
+    said = server.log.read_text()
+    assert f"To go on from {names['s']}" in said and "other machines" not in said, said
+    return ledger, older_keys, next(line for line in said.splitlines() if "To go on from" in line)
+
+
+def set_aside(disks: str, advice: str) -> None:
+    """The advice must rename the members of exactly these disks."""
+    renames = [shlex.split(line) for line in re.findall(r"`(mv [^`]+)`", advice)]
+    assert [words[1] for words in renames] == [f"{at(disk)}/metadata/member" for disk in disks], advice
+    for words in renames:
+        run(*words)
+
+
+def outvoted_and_chosen() -> None:
+    ledger, _, advice = outvote_added_disk()
+    set_aside("bc", advice.partition("To lose what only")[0])
+    server = Server(*f"a b c {ONE}".split()).says("see `dfsctl cluster recover`")
+    dfsctl("cluster recover --lost", ",".join(dfsctl_json("cluster recover", code=6)["lost"]))
+    server.says("Ready.")
+    ledger.verify()
+    await_members("sbc")
+    server.stop()
+
+
+def outvoted_and_given_up() -> None:
+    ledger, older_keys, advice = outvote_added_disk()
+    ledger.keys = older_keys
+    set_aside("s", advice.partition("To lose what only")[2])
+    server = start(f"a b c {ONE}")
+    for line in re.findall(r"`dfsctl ([^`]+ --discard-newer)`", dfsctl("cluster check", code=None).stdout):
+        dfsctl(line)
+    put(ledger)
+    await_members("sbc")
+    ledger.verify()
+    server.stop()
+
+
 def every_disk_lost() -> None:
     machine("axt")
     server, ledger = start(f"a {ONE}").says("these buckets keep only one copy").says("every 5 minutes"), Ledger("a")
@@ -322,5 +380,7 @@ run_cases(
     two_and_three,
     added_to_one_member,
     added_to_three_members,
+    outvoted_and_chosen,
+    outvoted_and_given_up,
     every_disk_lost,
 )

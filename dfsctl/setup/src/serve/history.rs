@@ -8,15 +8,16 @@ use dfs_client::{Client, DfsError, v1};
 use dfs_proto::history::Standing;
 use dfs_transfer::backup::{Backup, BackupFolder};
 
+use super::disk::Disk;
 use super::instance::Instance;
 use super::manifest::{MemberRecord, MemberState, Phase};
 use super::metadata_disks;
 use super::network::LOOPBACK;
-use super::start::Poll;
+use super::start::{MemberProbe, Poll};
 use crate::dev::conflict;
 use crate::interrupted::quoted;
 use crate::machine::disk_layout::{backup_dir, member_dir};
-use crate::{CliError, format, readiness};
+use crate::{CliError, Exit, format, readiness};
 
 /// Members compare their histories once a second.
 const FORK_IS_SEEN: Duration = Duration::from_secs(3);
@@ -63,7 +64,11 @@ impl Instance {
             }
             poll.wait().await;
         }
-        Ok(())
+        match self.standstill(&self.probe_members().await?).await {
+            // The start waits for the operator's choice.
+            Some(error) => Err(CliError { exit: Exit::Unavailable, ..error }),
+            None => Ok(()),
+        }
     }
 
     /// A start would go on from the older state, and lose the files that only the backup has.
@@ -223,7 +228,7 @@ impl Instance {
 
     /// Acts on the `/ready` of the only voter here, if it will not lead. Returns whether the operator was told why. An error ends the
     /// start or the restore.
-    pub fn heed_lone_member(&mut self, member: &MemberRecord, ready: &str) -> Result<bool, CliError> {
+    pub async fn heed_lone_member(&mut self, member: &MemberRecord, ready: &str) -> Result<bool, CliError> {
         let body = serde_json::from_str(ready).unwrap_or_default();
         let (code, said) =
             (readiness::code(&body, "cluster"), body["reasons"]["cluster"].as_str().unwrap_or_default());
@@ -263,7 +268,10 @@ impl Instance {
                         .collect::<Vec<_>>()
                         .join(" ")
                 )),
-            Some(OUTLIVED) => self.outlived(),
+            Some(OUTLIVED) => match self.choice_of_groups().await {
+                Some(error) => error,
+                None => return Ok(false),
+            },
             _ => return Ok(false),
         };
         self.report::<()>("leader", Err(error));
@@ -277,23 +285,71 @@ impl Instance {
             return Ok(());
         }
         for (member, _, ready) in self.probe_members().await.unwrap_or_default() {
-            let is_outlived = readiness::code(&serde_json::from_str(&ready).unwrap_or_default(), "cluster")
-                == Some(OUTLIVED);
             // One that does not follow this group is claimed by this group itself.
             let follows =
                 |one: &v1::Member| one.name == member.name && one.voter && one.reachable && !one.lagging;
-            if is_outlived && client.members().await.is_ok_and(|listed| listed.members.iter().any(follows)) {
-                return Err(self.outlived());
+            if is_outlived(&ready)
+                && client.members().await.is_ok_and(|listed| listed.members.iter().any(follows))
+                && let Some(error) = self.choice_of_groups().await
+            {
+                return Err(error);
             }
         }
         Ok(())
     }
 
     /// In place of the member's own words, which name no path.
-    pub fn explained(&self, error: CliError) -> CliError {
-        if error.reason() == OUTLIVED { self.outlived() } else { error }
+    pub async fn explained(&self, error: CliError) -> CliError {
+        if error.reason() == OUTLIVED { self.choice_of_groups().await.unwrap_or(error) } else { error }
     }
 
+    /// Some if no member of this lone machine serves, and one of them says that another group has left it behind.
+    pub async fn standstill(&self, probes: &[MemberProbe]) -> Option<CliError> {
+        let stands_still = self.manifest.remote_members().next().is_none()
+            && probes.iter().all(|(_, status, _)| *status != Some(200))
+            && probes.iter().any(|(_, _, ready)| is_outlived(ready));
+        if stands_still { self.choice_of_groups().await } else { None }
+    }
+
+    /// The advice once a member here is outlived. The other group may be on this machine too: disks from before a member joined can be a
+    /// quorum of the group of that time. None if a member with data is silent, or if the lists of voters show neither case.
+    async fn choice_of_groups(&self) -> Option<CliError> {
+        let elsewhere = || (self.manifest.host != LOOPBACK).then(|| self.outlived());
+        let has_data = |number: &u32| self.disks.get(number).is_some_and(Disk::has_member_data);
+        let with_data: Vec<_> = self.manifest.own_members().filter(|(number, _)| has_data(number)).collect();
+        if with_data.len() < 2 {
+            return elsewhere();
+        }
+        let surveys = self.connect(&self.manifest.admin_key).await.ok()?.surveys().await;
+        let survey_of = |name: &str| {
+            surveys.iter().filter_map(|(_, says)| says.as_ref().ok()).find(|says| says.name == name)
+        };
+        let members = with_data.iter().map(|(number, member)| Some((*number, survey_of(&member.name)?)));
+        let mut members = members.collect::<Option<Vec<_>>>()?;
+        // Blank members, learners and removed ones are on neither side.
+        members.retain(|(_, one)| has_voter(one, &one.name));
+        if members.iter().all(|(_, one)| members.iter().all(|(_, other)| has_voter(one, &other.name))) {
+            return elsewhere();
+        }
+        let is_older = |one: &v1::SurveyResponse| {
+            members.iter().any(|(_, other)| has_voter(other, &one.name) && !has_voter(one, &other.name))
+        };
+        let (older, others): (Vec<_>, Vec<_>) = members.iter().copied().partition(|(_, one)| is_older(one));
+        let [(number, later)] = others[..] else { return None };
+        // If only a minority went back, the others go on once all their disks are mounted.
+        if 2 * older.len() <= later.members.len() || self.manifest.remote_members().next().is_some() {
+            return None;
+        }
+        let rename = |number: u32| format!("`{}`", set_aside(&member_dir(&self.disks[&number].path)));
+        let renames: Vec<_> = older.iter().map(|(number, _)| rename(*number)).collect();
+        let way_to_others = format!(
+            "stop this server, run {}, start it again, and follow `dfsctl cluster check`",
+            rename(number)
+        );
+        Some(outvoted(&later.name, &renames, &way_to_others))
+    }
+
+    /// For a group on other machines. Its remedy sets every member here aside.
     fn outlived(&self) -> CliError {
         let renames: Vec<_> =
             self.member_folders().iter().map(|member| format!("`{}`", set_aside(member))).collect();
@@ -311,16 +367,7 @@ impl Instance {
         let error = if is_outvoted {
             let others = self.member_folders().into_iter().filter(|other| *other != member);
             let renames: Vec<_> = others.map(|other| format!("`{}`", set_aside(&other))).collect();
-            let message = format!(
-                "the other metadata servers went back in time, and each side may have files that the other lacks. {name} has the \
-                 later history"
-            );
-            conflict(message).with_hint(format!(
-                "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
-                 `dfsctl cluster recover`. That loses what only the others have, including all that was written while the disk of \
-                 {name} was away. To lose what only {name} has instead, run `dfsctl cluster members remove {name} --discard-newer`",
-                renames.join(" and ")
-            ))
+            outvoted(name, &renames, &format!("run `dfsctl cluster members remove {name} --discard-newer`"))
         } else {
             conflict(refusal.message).with_hint(format!(
                 "to set its data aside, stop this server, run `{}`, and start it again. The cluster then lacks what only {name} has. \
@@ -359,6 +406,28 @@ impl Instance {
         conflict("the only metadata server has set its data aside; its own message above says why")
             .with_hint(way_back)
     }
+}
+
+/// The choice between the history of the member `name` and that of the others, which `renames` set aside.
+fn outvoted(name: &str, renames: &[String], way_to_others: &str) -> CliError {
+    let message = format!(
+        "the other metadata servers went back in time, and {name} did not. Each side may have files that the other lacks"
+    );
+    conflict(message).with_hint(format!(
+        "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
+         `dfsctl cluster recover`. That loses what only the others have, including all that was written while the disk of {name} was \
+         away. To lose what only {name} has instead, {way_to_others}",
+        renames.join(" and ")
+    ))
+}
+
+/// By the body of a member's `/ready`.
+fn is_outlived(ready: &str) -> bool {
+    readiness::code(&serde_json::from_str(ready).unwrap_or_default(), "cluster") == Some(OUTLIVED)
+}
+
+fn has_voter(survey: &v1::SurveyResponse, name: &str) -> bool {
+    survey.members.iter().any(|voter| voter.name == name)
 }
 
 /// Whether this member has a later term than all others. None if it, or each of the others, is silent.

@@ -31,6 +31,9 @@ const PATIENCE_AFTER_MOVE: Duration = Duration::from_secs(40);
 /// In place of the lines for S3 tools, as after a restore. The file still has those for curl.
 const NO_KEY_PAIR: &str = "# No S3 credentials are stored here: `dfsctl s3key create` makes some.\n";
 
+/// A member, and the status and the body of its `/ready`.
+pub(super) type MemberProbe = (MemberRecord, Option<u16>, String);
+
 /// Polls often at first, and less so the longer it takes.
 pub(super) struct Poll(pub Instant);
 
@@ -62,7 +65,8 @@ impl Instance {
             self.await_leader().await?;
             match self.start_under_leader(pair.clone(), buckets.clone(), context).await {
                 Err(error) if error.exit == Exit::Unavailable && !self.has_served => {
-                    self.report::<()>("leader", Err(self.explained(error)));
+                    let error = self.explained(error).await;
+                    self.report::<()>("leader", Err(error));
                     sleep(Duration::from_secs(1)).await;
                 }
                 outcome => return outcome,
@@ -220,11 +224,12 @@ impl Instance {
         }
         loop {
             let mut is_explained = false;
-            for (member, status, body) in self.probe_members().await? {
-                if status == Some(200) {
+            let probes = self.probe_members().await?;
+            for (member, status, body) in &probes {
+                if *status == Some(200) {
                     return Ok(());
                 }
-                is_explained |= self.heed_lone_member(&member, &body)?;
+                is_explained |= self.heed_lone_member(member, body).await?;
             }
             self.must_not_have_ended(ServerRole::Metadata, self.manifest.phase != Phase::Running)?;
             if poll.is_late() && !is_explained {
@@ -233,10 +238,9 @@ impl Instance {
                 }
                 let hint =
                     "they need most of their disks. If those are lost for good, see `dfsctl cluster recover`";
-                self.report::<()>(
-                    "leader",
-                    Err(CliError::failed("waiting for the metadata servers").with_hint(hint)),
-                );
+                let waiting = CliError::failed("waiting for the metadata servers").with_hint(hint);
+                let error = self.standstill(&probes).await.unwrap_or(waiting);
+                self.report::<()>("leader", Err(error));
                 if self.follow_disks().await {
                     self.apply(&[ServerRole::Metadata])?;
                 }
@@ -245,8 +249,8 @@ impl Instance {
         }
     }
 
-    /// The status and the body of `/ready`, of each member here that responds.
-    pub async fn probe_members(&self) -> Result<Vec<(MemberRecord, Option<u16>, String)>, CliError> {
+    /// Asks each member here for `/ready`. One that does not respond is left out.
+    pub async fn probe_members(&self) -> Result<Vec<MemberProbe>, CliError> {
         let dialer = &Dialer::new(Tls::client(self.kit.root.cert_pem().as_bytes(), Some(self.kit.cluster))?);
         let mut probes = Vec::new();
         for (_, member) in self.manifest.own_members() {

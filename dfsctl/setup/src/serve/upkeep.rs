@@ -26,7 +26,7 @@ const RENEWAL_POLL: Duration = Duration::from_secs(300);
 const QUIET_FAILURES: u32 = 8;
 
 impl Instance {
-    /// Returns only if other machines have outlived the metadata here.
+    /// Returns only if other members have outlived the metadata that serves here.
     pub async fn keep_up(&mut self, mut hangup: Signal) -> Result<(), CliError> {
         let (mut cluster_due, mut renewal_due) = (Instant::now(), Instant::now());
         let (mut client, mut failures) = (None, 0);
@@ -71,13 +71,16 @@ impl Instance {
                 Some(client) => self.must_not_be_outlived(client).await?,
                 None => {
                     for (member, _, ready) in self.probe_members().await.unwrap_or_default() {
-                        let heeded = self.heed_lone_member(&member, &ready);
+                        let heeded = self.heed_lone_member(&member, &ready).await;
                         self.report("member", heeded);
                     }
                 }
             }
             let needs_operator = outcome.as_ref().is_err_and(|error| error.reason() == OUTLIVED);
-            let outcome = outcome.map_err(|error| self.explained(error));
+            let outcome = match outcome {
+                Err(error) => Err(self.explained(error).await),
+                outcome => outcome,
+            };
             failures =
                 if outcome.is_ok() { 0 } else { failures + if needs_operator { QUIET_FAILURES } else { 1 } };
             if (failures == 0 || failures >= QUIET_FAILURES) && self.report("cluster", outcome) != Some(false)
