@@ -91,7 +91,7 @@ impl Cluster {
         Kind::AddStripes(v1::AddStripes { stripes: vec![new] })
     }
 
-    fn add_stripe(&mut self, chunk: u8, code: &str, nodes: &[&str]) -> u64 {
+    pub fn add_stripe(&mut self, chunk: u8, code: &str, nodes: &[&str]) -> u64 {
         let offer = self.offer(chunk, code, nodes);
         self.world.ok(CLUSTER, offer).count
     }
@@ -144,7 +144,7 @@ impl Cluster {
         self.world.ok(CLUSTER, Kind::AddLocations(v1::AddLocations { changes }));
     }
 
-    fn trim(&mut self, key: ChunkKey, node: &str) -> u64 {
+    pub fn trim(&mut self, key: ChunkKey, node: &str) -> u64 {
         let change = change(key, self.world.at(node));
         self.world.ok(CLUSTER, trim_copy(change)).count
     }

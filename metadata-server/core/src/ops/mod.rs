@@ -214,6 +214,8 @@ mod share_tests;
 #[cfg(test)]
 mod shared_bytes_tests;
 #[cfg(test)]
+mod stripe_spread_tests;
+#[cfg(test)]
 mod tests;
 #[cfg(test)]
 mod trash_tests;
