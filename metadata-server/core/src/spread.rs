@@ -143,8 +143,9 @@ pub fn widens(chunk: &ChunkView, spread: &Spread, domain: &str, zone: &str) -> b
     };
     let (in_domain, in_zone) = spread.crowding(domain, zone);
     let same_zone = chunk.copies.iter().any(|copy| copy.counts() && copy.holder.zone == zone);
-    // A stripe that is lost with this domain is lost with its zone too, so uneven zones cost it nothing.
-    let is_fatal = chunk.parent_stripe().is_some_and(|stripe| own_domain > stripe.code.parity_shards());
+    // Uneven zones cost nothing if the stripe survives neither this domain nor this zone. A domain's name can be in two zones.
+    let is_fatal =
+        chunk.parent_stripe().is_some_and(|stripe| own_domain.min(own_zone) > stripe.code.parity_shards());
     let evens_domains = in_domain + 1 < own_domain && (same_zone || in_zone < own_zone || is_fatal);
     evens_domains || (in_domain < own_domain && in_zone + 1 < own_zone)
 }

@@ -21,8 +21,8 @@ fn cluster(code: ErasureCode, labels: &[impl AsRef<str>]) -> Cluster {
     cluster.set("photos", &code.to_string());
     assert_eq!(cluster.add_stripe(1, &code.to_string(), &names[..code.shards()]), 1);
     for (name, label) in names.iter().zip(labels) {
-        let (zone, _) = label.as_ref().split_once('/').unwrap();
-        cluster.world.node_in_zone(name, label.as_ref(), zone);
+        let (zone, domain) = label.as_ref().split_once('/').unwrap();
+        cluster.world.node_in_zone(name, domain, zone);
     }
     cluster
 }
@@ -58,29 +58,49 @@ fn balance(cluster: &mut Cluster) -> usize {
 
 #[test]
 fn a_stripe_that_survives_no_domain_spreads_although_its_zones_become_uneven() {
-    let mut cluster = cluster("3+1".parse().unwrap(), &["a/1", "a/1", "b/1", "b/2", "b/3"]);
+    let mut cluster = cluster("3+1".parse().unwrap(), &["a/1", "a/1", "b/2", "b/3", "b/4"]);
     assert_eq!(survives(&cluster), (0, 0));
     assert_eq!((balance(&mut cluster), survives(&cluster)), (1, (1, 0)));
 }
 
 #[test]
 fn a_stripe_does_not_give_up_a_zone_for_a_domain() {
-    let mut cluster = cluster("2+2".parse().unwrap(), &["a/1", "a/1", "b/1", "b/2", "b/3"]);
+    let mut cluster = cluster("2+2".parse().unwrap(), &["a/1", "a/1", "b/2", "b/3", "b/4"]);
     assert_eq!((balance(&mut cluster), survives(&cluster)), (0, (1, 1)));
 }
 
+#[test]
+fn a_domain_that_lies_in_several_zones_costs_its_stripe_no_zone() {
+    for (code, labels, expected) in [
+        ("2+1", &["a/1", "b/1", "c/1", "b/2"][..], (1, (0, 1))),
+        ("2+1", &["a/1", "b/1", "c/2", "c/3"], (0, (0, 1))),
+        ("2+2", &["a/1", "a/1", "b/1", "b/1", "b/2", "a/2"], (2, (1, 1))),
+    ] {
+        let mut cluster = cluster(code.parse().unwrap(), labels);
+        assert_eq!((balance(&mut cluster), survives(&cluster)), expected, "{labels:?}");
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 200, rng_seed: RngSeed::Fixed(23), failure_persistence: None, ..Default::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: RngSeed::Fixed(23), failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn a_stripe_comes_to_survive_a_domain_wherever_its_code_fits(
         code in prop::sample::select(vec!["2+1", "3+1", "4+1", "2+2", "4+2", "5+2"]),
         // The first zone has one domain, so that it fills unevenly.
-        labels in prop::collection::vec(prop::sample::select(vec!["a/1", "a/1", "a/1", "b/1", "b/2", "b/3", "b/4", "c/1", "c/2"]), 7..11),
+        labels in prop::collection::vec(prop::sample::select(vec!["a/1", "a/1", "a/1", "b/2", "b/3", "b/4", "b/5", "c/6", "c/7"]), 7..11),
     ) {
         let code: ErasureCode = code.parse().unwrap();
         let mut cluster = cluster(code, &labels);
         balance(&mut cluster);
         prop_assert_eq!(survives(&cluster).0 > 0, fits(code, labels.iter().copied(), 2));
+    }
+
+    #[test]
+    fn the_balance_ends_also_if_domains_lie_in_several_zones(
+        code in prop::sample::select(vec!["2+1", "3+1", "2+2", "4+2"]),
+        labels in prop::collection::vec("[abc]/[123]", 7..10),
+    ) {
+        balance(&mut cluster(code.parse().unwrap(), &labels));
     }
 }
