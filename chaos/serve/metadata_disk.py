@@ -14,6 +14,7 @@ from served import S3_ERRORS, Ledger, Server, refused, run_cases, serve, servers
 
 os.environ |= {"DFS_NODE_HEARTBEAT_MS": "300", "DFS_BALLAST_BYTES": str(4 << 20)}
 SCRATCH = Path.cwd()
+HOST = "10.82.0.1"
 ONE, TWO = "--metadata-disk s", "--metadata-disk s --metadata-disk t"
 THREE = f"{TWO} --metadata-disk u"
 ANY_TWO = "If any two disks die, no chunk is lost. But if both have the metadata, the service stops until you run"
@@ -298,16 +299,16 @@ def added_to_three_members() -> None:
     server.stop()
 
 
-def outvote_added_disk() -> tuple[Ledger, list[str], str]:
+def outvote_added_disk(options: str = "") -> tuple[Ledger, list[str], str]:
     """Two members return from before s joined, and are a quorum. Also returns their keys, and the advice of `serve`."""
     machine("abcs")
-    server, ledger = start("a b c"), Ledger("a")
+    server, ledger = start(f"a b c {options}"), Ledger("a")
     put(ledger)
     server.stop()
     older_keys = list(ledger.keys)
     for disk in "bc":
         shutil.copytree(f"{disk}/metadata/member", f"{disk}.older", symlinks=True)
-    server = start(f"a b c {ONE}")
+    server = start(f"a b c {ONE} {options}")
     names = await_members("sbc")
     put(ledger)
     server.stop()
@@ -316,7 +317,7 @@ def outvote_added_disk() -> tuple[Ledger, list[str], str]:
         shutil.copytree(f"{disk}.older", f"{disk}/metadata/member", symlinks=True)
     # So s does not lead when it meets them. They would give way to a leader.
     pull("b")
-    server = Server(*f"a b c {ONE}".split()).says("waiting for the metadata servers")
+    server = Server(*f"a b c {ONE} {options}".split()).says("waiting for the metadata servers")
     put_in_again("b")
     server.says("stop this server, run").stop()
     said = server.log.read_text()
@@ -332,15 +333,57 @@ def set_aside(disks: str, advice: str) -> None:
         run(*words)
 
 
-def outvoted_and_chosen() -> None:
-    ledger, _, advice = outvote_added_disk()
-    set_aside("bc", advice.partition("To lose what only")[0])
+def recover_as_advised(ledger: Ledger) -> Server:
     server = Server(*f"a b c {ONE}".split()).says("see `dfsctl cluster recover`")
     dfsctl("cluster recover --lost", ",".join(dfsctl_json("cluster recover", code=6)["lost"]))
     server.says("Ready.")
     ledger.verify()
+    return server
+
+
+def outvoted_and_chosen() -> None:
+    ledger, _, advice = outvote_added_disk()
+    set_aside("bc", advice.partition("To lose what only")[0])
+    server = recover_as_advised(ledger)
     await_members("sbc")
     server.stop()
+
+
+def lose_an_older_disk() -> tuple[Ledger, list[str], str]:
+    """The older group runs without s, so the log of c becomes the longer one. Then b dies. Returns as `outvote_added_disk`."""
+    ledger, older_keys, _ = outvote_added_disk()
+    pull("s")
+    start(f"a b c {ONE}").stop()
+    put_in_again("s")
+    pull("b")
+    server = Server(*f"a b c {ONE}".split()).says("`dfsctl cluster recover`")
+    for line in ("cluster recover", "cluster recover --lost main-disk2-meta,main-meta"):
+        assert "main-disk3-meta went back in time" in dfsctl(line, code=4).stderr
+    server.says("To go on from").stop()
+    return ledger, older_keys, next(line for line in server.log.read_text().splitlines() if "To go on from" in line)
+
+
+def without_quorum_and_chosen() -> None:
+    ledger, _, advice = lose_an_older_disk()
+    set_aside("c", advice.partition("To lose what only")[0])
+    recover_as_advised(ledger).stop()
+
+
+def without_quorum_and_given_up() -> None:
+    ledger, older_keys, advice = lose_an_older_disk()
+    ledger.keys = older_keys
+    set_aside("s", advice.partition("To lose what only")[2])
+    recover_as_advised(ledger).stop()
+
+
+def outvoted_and_pulled() -> None:
+    """The others still have the claim of s when its disk is pulled. They must not take s for another machine."""
+    run("ip", "addr", "add", f"{HOST}/32", "dev", "lo")
+    outvote_added_disk(f"--host {HOST}")
+    server = Server(*f"a b c {ONE} --host {HOST}".split()).says("stop this server, run")
+    pull("s")
+    server.says("Ready.").stop()
+    assert "other machines" not in server.log.read_text()
 
 
 def outvoted_and_given_up() -> None:
@@ -382,5 +425,8 @@ run_cases(
     added_to_three_members,
     outvoted_and_chosen,
     outvoted_and_given_up,
+    without_quorum_and_chosen,
+    without_quorum_and_given_up,
+    outvoted_and_pulled,
     every_disk_lost,
 )

@@ -64,7 +64,7 @@ impl Left {
 pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliError> {
     args.lost = args.lost.iter().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()).collect();
     let client = with_listed_members(context.client().await?).await?;
-    let best = most_advanced(&client, &args.lost).await?;
+    let (best, unknown) = most_advanced(&client, &args.lost).await?;
     if best.says.majority {
         let message = "a majority of the metadata servers answers: there is nothing to recover";
         let hint = match best.says.forks.is_empty() {
@@ -72,6 +72,13 @@ pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliErro
             false => "they went back in time, and `dfsctl cluster check` shows the way out",
         };
         return Err(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(hint));
+    }
+    for other in unknown {
+        let name = &best.says.name;
+        context.output.warning(format!(
+            "{other} also has metadata, and is no member for {name}. If {name} was put back from an older state, {other} may have \
+             files that a recovery drops: stop {name}, and ask again"
+        ));
     }
     if args.lost.is_empty() {
         return Err(look_only(&best, context)?);
@@ -112,8 +119,8 @@ async fn with_listed_members(client: Client) -> Result<Client, CliError> {
     Ok(Client::connect(config).await?)
 }
 
-/// Of the servers that answer, the one with the newest log.
-async fn most_advanced(client: &Client, lost: &[String]) -> Result<Left, CliError> {
+/// Of the servers that answer, the one with the newest log. Also the others that take themselves for voters, and that it does not list.
+async fn most_advanced(client: &Client, lost: &[String]) -> Result<(Left, Vec<String>), CliError> {
     let (mut left, mut failed) = (Vec::new(), None);
     for (address, says) in client.surveys().await {
         match says {
@@ -132,14 +139,51 @@ async fn most_advanced(client: &Client, lost: &[String]) -> Result<Left, CliErro
         return Err(CliError { exit: Exit::Unavailable, ..CliError::failed(message) }
             .with_hint("start it, and name its address with --metadata"));
     }
+    if let Some(choice) = choice_of_sides(&left) {
+        return Err(choice);
+    }
+    let voters: Vec<String> = left
+        .iter()
+        .map(|one| &one.says)
+        .filter(|says| lists(says, &says.name))
+        .map(|says| says.name.clone())
+        .collect();
     match (choose(left, lost), failed) {
-        (Some(best), _) if !best.says.members.is_empty() => Ok(best),
+        (Some(best), _) if !best.says.members.is_empty() => {
+            let unknown = voters.into_iter().filter(|name| !lists(&best.says, name)).collect();
+            Ok((best, unknown))
+        }
         (_, Some(error)) => Err(CliError::from(error).with_hint(
             "no metadata server with data answers: start one that still has its data directory, or restore a backup",
         )),
         (_, None) => Err(CliError::failed("the metadata servers that answer are part of no cluster")
             .with_hint("restore a backup")),
     }
+}
+
+fn lists(says: &v1::SurveyResponse, voter: &str) -> bool {
+    says.members.iter().any(|member| member.name == voter)
+}
+
+/// Some if servers went back to before others joined, and the others have no quorum. Both logs may have grown since, so their lengths
+/// do not tell what a recovery would drop.
+fn choice_of_sides(left: &[Left]) -> Option<CliError> {
+    let (older, others): (Vec<_>, Vec<_>) =
+        left.iter().map(|one| &one.says).partition(|says| !says.outlived_by.is_empty());
+    if older.is_empty() || others.iter().any(|says| says.majority) {
+        return None;
+    }
+    let joined = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
+    let newer = joined(older.iter().flat_map(|says| &says.outlived_by).map(String::as_str).collect());
+    let older = joined(older.iter().map(|says| says.name.as_str()).collect());
+    let message = format!(
+        "{older} went back in time, and {newer} did not. Each side may have files that the other lacks"
+    );
+    Some(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
+        "nothing was changed. If `dfsctl serve` runs these servers, follow its log. Otherwise, to lose what only {older} has, stop \
+         {older}, move the data directory of each aside, and ask again. To lose what only {newer} has instead, stop {newer}, wait \
+         10 seconds, and ask again"
+    )))
 }
 
 fn choose(mut left: Vec<Left>, lost: &[String]) -> Option<Left> {
@@ -288,6 +332,25 @@ fn done(best: &Left, files: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_longer_log_does_not_choose_between_an_outlived_server_and_its_rival() {
+        let left = |name: &str, applied_index, majority, outlived_by: &[&str]| Left {
+            address: String::new(),
+            says: v1::SurveyResponse {
+                name: name.into(),
+                applied_index,
+                majority,
+                outlived_by: outlived_by.iter().map(|name| (*name).to_owned()).collect(),
+                ..Default::default()
+            },
+        };
+        for length in [5, 50] {
+            let choice = choice_of_sides(&[left("m3", length, false, &["m4"]), left("m4", 20, false, &[])]);
+            assert!(choice.unwrap().message.starts_with("m3 went back in time, and m4 did not"));
+        }
+        assert!(choice_of_sides(&[left("m3", 5, false, &["m4"]), left("m4", 20, true, &[])]).is_none());
+    }
 
     /// Of five members three were lost. The fourth still ran, but was no member of the new cluster, and nothing said that
     /// it has to be added too.

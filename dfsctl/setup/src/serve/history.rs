@@ -314,13 +314,21 @@ impl Instance {
     /// The advice once a member here is outlived. The other group may be on this machine too: disks from before a member joined can be a
     /// quorum of the group of that time. None if a member with data is silent, or if the lists of voters show neither case.
     async fn choice_of_groups(&self) -> Option<CliError> {
-        let elsewhere = || (self.manifest.host != LOOPBACK).then(|| self.outlived());
         let has_data = |number: &u32| self.disks.get(number).is_some_and(Disk::has_member_data);
         let with_data: Vec<_> = self.manifest.own_members().filter(|(number, _)| has_data(number)).collect();
+        let surveys = match self.connect(&self.manifest.admin_key).await {
+            Ok(client) => client.surveys().await,
+            Err(_) => Vec::new(),
+        };
+        // The claim of a member here still counts for some seconds after its disk was pulled.
+        let is_own = |name: &String| self.manifest.own_members().any(|(_, own)| own.name == *name);
+        let mut rivals =
+            surveys.iter().filter_map(|(_, says)| says.as_ref().ok()).flat_map(|says| &says.outlived_by);
+        let is_elsewhere = self.manifest.host != LOOPBACK && !rivals.any(is_own);
+        let elsewhere = || is_elsewhere.then(|| self.outlived());
         if with_data.len() < 2 {
             return elsewhere();
         }
-        let surveys = self.connect(&self.manifest.admin_key).await.ok()?.surveys().await;
         let survey_of = |name: &str| {
             surveys.iter().filter_map(|(_, says)| says.as_ref().ok()).find(|says| says.name == name)
         };
@@ -336,17 +344,19 @@ impl Instance {
         };
         let (older, others): (Vec<_>, Vec<_>) = members.iter().copied().partition(|(_, one)| is_older(one));
         let [(number, later)] = others[..] else { return None };
-        // If only a minority went back, the others go on once all their disks are mounted.
-        if 2 * older.len() <= later.members.len() || self.manifest.remote_members().next().is_some() {
+        if later.majority || self.manifest.remote_members().next().is_some() {
             return None;
         }
         let rename = |number: u32| format!("`{}`", set_aside(&member_dir(&self.disks[&number].path)));
         let renames: Vec<_> = older.iter().map(|(number, _)| rename(*number)).collect();
-        let way_to_others = format!(
-            "stop this server, run {}, start it again, and follow `dfsctl cluster check`",
-            rename(number)
-        );
-        Some(outvoted(&later.name, &renames, &way_to_others))
+        let names = older.iter().map(|(_, one)| one.name.as_str()).collect::<Vec<_>>().join(" and ");
+        let last_step = match 2 * older.len() > later.members.len() {
+            true => "run the `--discard-newer` commands that `dfsctl cluster check` prints",
+            false => "run `dfsctl cluster recover`",
+        };
+        let way_to_others =
+            format!("stop this server, run {}, start it again, and {last_step}", rename(number));
+        Some(outvoted(&later.name, &names, &renames, &way_to_others))
     }
 
     /// For a group on other machines. Its remedy sets every member here aside.
@@ -367,7 +377,12 @@ impl Instance {
         let error = if is_outvoted {
             let others = self.member_folders().into_iter().filter(|other| *other != member);
             let renames: Vec<_> = others.map(|other| format!("`{}`", set_aside(&other))).collect();
-            outvoted(name, &renames, &format!("run `dfsctl cluster members remove {name} --discard-newer`"))
+            outvoted(
+                name,
+                "the other metadata servers",
+                &renames,
+                &format!("run `dfsctl cluster members remove {name} --discard-newer`"),
+            )
         } else {
             conflict(refusal.message).with_hint(format!(
                 "to set its data aside, stop this server, run `{}`, and start it again. The cluster then lacks what only {name} has. \
@@ -408,15 +423,15 @@ impl Instance {
     }
 }
 
-/// The choice between the history of the member `name` and that of the others, which `renames` set aside.
-fn outvoted(name: &str, renames: &[String], way_to_others: &str) -> CliError {
+/// The choice between the history of the member `name` and that of the `older` ones, which `renames` set aside.
+fn outvoted(name: &str, older: &str, renames: &[String], way_to_others: &str) -> CliError {
     let message = format!(
-        "the other metadata servers went back in time, and {name} did not. Each side may have files that the other lacks"
+        "{older} went back in time, and {name} did not. Each side may have files that the other lacks"
     );
     conflict(message).with_hint(format!(
-        "nothing was deleted. To go on from {name}, stop this server, run {}, and start it again. It then asks for \
-         `dfsctl cluster recover`. That loses what only the others have, including all that was written while the disk of {name} was \
-         away. To lose what only {name} has instead, {way_to_others}",
+        "nothing was deleted. If a disk is missing, mount it first. To go on from {name}, stop this server, run {}, and start it again. \
+         It then asks for `dfsctl cluster recover`. That loses what only the other side has, including all that was written while the \
+         disk of {name} was away. To lose what only {name} has instead, {way_to_others}",
         renames.join(" and ")
     ))
 }

@@ -138,6 +138,13 @@ impl Greeter {
         }
     }
 
+    /// The members of another group that claim this server now, without those that an operator has given up.
+    pub fn outlived_by(&self) -> Vec<String> {
+        let mut callers = self.rivals.callers();
+        callers.retain(|name| !self.rollback_guard.evidence.unknown_members.is_given_up(name));
+        callers
+    }
+
     /// An operator who recovers agrees to drop what the others have then, and not what they acknowledge later. With such a write,
     /// a fenced member stops serving and keeps its data. `start` is the first entry of the recovered group.
     async fn outlived_recovery(&self, hello: &v1::HelloResponse, start: Option<LogId>) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! An operator says which members are lost, because a lost member and one that cannot be reached look the same from
 //! here. This member refuses if it sees that the operator is wrong ([`refusal`]): a majority answers, a member that
-//! was named answers, a silent member was not named, or another member has more than this one.
+//! was named answers, a silent member was not named, or another member has more than this one. That can also be
+//! a member that this one does not know, because it joined after the state to which this one went back.
 //!
 //! Members on the other side of a fork count for no majority here, and must be named, because their writes are dropped.
 
@@ -58,6 +59,8 @@ pub struct Survey {
     pub last_change_unix_ms: u64,
     pub applied: u64,
     pub forks: Vec<v1::Fork>,
+    /// Members of another group that claim this server (`members/rivals.rs`). The length of their log says nothing.
+    pub outlived_by: Vec<String>,
 }
 
 /// A new group was made. The server must start again now, because until then it takes part in nothing.
@@ -167,6 +170,7 @@ pub async fn survey(local: &Local) -> Survey {
         last_change_unix_ms,
         applied,
         forks,
+        outlived_by: local.greeter.outlived_by(),
     }
 }
 
@@ -174,6 +178,12 @@ pub async fn survey(local: &Local) -> Survey {
 fn refusal(survey: &Survey, own: &str, lost: &BTreeSet<String>) -> Option<String> {
     if survey.members.iter().all(|member| member.name != own) {
         return Some(format!("{own} is not a member of a cluster: ask a server that is"));
+    }
+    if !survey.outlived_by.is_empty() {
+        let others = survey.outlived_by.join(", ");
+        return Some(format!(
+            "{own} went back in time, and lacks metadata of {others}: stop the side that you give up"
+        ));
     }
     if survey.majority {
         return Some("a majority of the members answers: there is nothing to recover".into());
@@ -309,6 +319,8 @@ mod tests {
         assert_eq!(refused(&alone, &["m2", "m3"]), "");
         assert!(refused(&alone, &["m2"]).contains("m3 does not answer either"));
         assert!(refused(&alone, &["m2", "m3", "m9"]).contains("\"m9\""));
+        let outlived = Survey { outlived_by: vec!["m4".into()], ..alone.clone() };
+        assert!(refused(&outlived, &["m2", "m3"]).contains("lacks metadata of m4"));
         let well = of(vec![here.clone(), member("m2", Some((3, 9))), member("m3", None)], true);
         assert!(refused(&well, &["m3"]).contains("nothing to recover"));
         assert!(refused(&of(vec![member("m2", None)], false), &["m2"]).contains("not a member of a cluster"));

@@ -241,9 +241,8 @@ impl Consensus {
     /// `unavailable` if this member follows no leader because of a rollback.
     pub fn ensure_not_apart(&self) -> Result<(), DfsError> {
         let (local, forked) = (&self.inner.local, self.forked());
-        let (went_back, mut rivals) =
-            (local.greeter.rollback_guard.evidence.went_back(), local.greeter.rivals.callers());
-        rivals.retain(|name| !self.unknown_members().is_given_up(name));
+        let (went_back, rivals) =
+            (local.greeter.rollback_guard.evidence.went_back(), local.greeter.outlived_by());
         if !rivals.is_empty() {
             let (own, others) = (&local.name, rivals.join(", "));
             let why = format!(

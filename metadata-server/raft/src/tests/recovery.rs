@@ -271,6 +271,7 @@ async fn such_a_member_does_not_serve_after_its_removal_either() {
     group.start("m1").await;
     until(|| group.at("m1").ensure_not_apart().is_err_and(|error| error.reason() == "member_outlived")).await;
     assert!(!group.at("m1").has_given_up());
+    assert!(!group.at("m1").survey().await.outlived_by.is_empty());
     group.kill("m1").await;
     assert_eq!(group.read_total().await, 3);
     group.end().await;

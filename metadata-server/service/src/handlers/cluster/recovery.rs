@@ -239,6 +239,7 @@ fn answer(name: &str, survey: Survey) -> v1::SurveyResponse {
         last_change_unix_ms: survey.last_change_unix_ms,
         forks: survey.forks,
         applied_index: survey.applied,
+        outlived_by: survey.outlived_by,
     }
 }
 
