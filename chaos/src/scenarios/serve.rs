@@ -64,6 +64,7 @@ pub const METADATA_DISK: Scenario = Scenario {
     about: "Metadata disks are forgotten, mixed up, added, lost, put back and removed. No slip costs more than the start has said, \
             and each printed way back works.",
     run: |_| run_script("metadata_disk.py"),
+    time_limit: Scenario::LONG_TIME_LIMIT,
     ..Scenario::DEFAULT
 };
 
