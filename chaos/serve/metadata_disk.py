@@ -7,6 +7,7 @@ import shlex
 import shutil
 import signal
 import tempfile
+from collections.abc import Callable
 from pathlib import Path
 
 from helpers import dfsctl, dfsctl_json, run, until
@@ -299,29 +300,35 @@ def added_to_three_members() -> None:
     server.stop()
 
 
-def outvote_added_disk(options: str = "") -> tuple[Ledger, list[str], str]:
-    """Two members return from before s joined, and are a quorum. Also returns their keys, and the advice of `serve`."""
+def put_back_from_before_added_disk(disks: str, options: str = "") -> tuple[Ledger, list[str]]:
+    """The members on these disks return from before s joined. Also returns the keys of that time."""
     machine("abcs")
     server, ledger = start(f"a b c {options}"), Ledger("a")
     put(ledger)
     server.stop()
     older_keys = list(ledger.keys)
-    for disk in "bc":
+    for disk in disks:
         shutil.copytree(f"{disk}/metadata/member", f"{disk}.older", symlinks=True)
     server = start(f"a b c {ONE} {options}")
-    names = await_members("sbc")
+    await_members("sbc")
     put(ledger)
     server.stop()
-    for disk in "bc":
+    for disk in disks:
         shutil.rmtree(f"{disk}/metadata/member")
         shutil.copytree(f"{disk}.older", f"{disk}/metadata/member", symlinks=True)
+    return ledger, older_keys
+
+
+def outvote_added_disk(options: str = "") -> tuple[Ledger, list[str], str]:
+    """Two members return from before s joined, and are a quorum. Also returns their keys, and the advice of `serve`."""
+    ledger, older_keys = put_back_from_before_added_disk("bc", options)
     # So s does not lead when it meets them. They would give way to a leader.
     pull("b")
     server = Server(*f"a b c {ONE} {options}".split()).says("waiting for the metadata servers")
     put_in_again("b")
     server.says("stop this server, run").stop()
     said = server.log.read_text()
-    assert f"To go on from {names['s']}" in said and "other machines" not in said, said
+    assert re.search(r"To go on from \S+-disk1001-meta,", said) and "other machines" not in said, said
     return ledger, older_keys, next(line for line in said.splitlines() if "To go on from" in line)
 
 
@@ -349,13 +356,13 @@ def outvoted_and_chosen() -> None:
     server.stop()
 
 
-def lose_an_older_disk() -> tuple[Ledger, list[str], str]:
-    """The older group runs without s, so the log of c becomes the longer one. Then b dies. Returns as `outvote_added_disk`."""
+def lose_an_older_member(lose: Callable[[str], object] = pull) -> tuple[Ledger, list[str], str]:
+    """The older group runs without s, so the log of c becomes the longer one. Then b is lost. Returns as `outvote_added_disk`."""
     ledger, older_keys, _ = outvote_added_disk()
     pull("s")
     start(f"a b c {ONE}").stop()
     put_in_again("s")
-    pull("b")
+    lose("b")
     server = Server(*f"a b c {ONE}".split()).says("`dfsctl cluster recover`")
     for line in ("cluster recover", "cluster recover --lost main-disk2-meta,main-meta"):
         assert "main-disk3-meta went back in time" in dfsctl(line, code=4).stderr
@@ -364,15 +371,28 @@ def lose_an_older_disk() -> tuple[Ledger, list[str], str]:
 
 
 def without_quorum_and_chosen() -> None:
-    ledger, _, advice = lose_an_older_disk()
+    ledger, _, advice = lose_an_older_member()
     set_aside("c", advice.partition("To lose what only")[0])
     recover_as_advised(ledger).stop()
 
 
 def without_quorum_and_given_up() -> None:
-    ledger, older_keys, advice = lose_an_older_disk()
+    ledger, older_keys, advice = lose_an_older_member()
     ledger.keys = older_keys
     set_aside("s", advice.partition("To lose what only")[2])
+    recover_as_advised(ledger).stop()
+
+
+def outvoted_and_half_set_aside() -> None:
+    ledger, _, advice = lose_an_older_member(lambda disk: shutil.move(f"{disk}/metadata/member", f"{disk}/metadata/member.former-1"))
+    set_aside("c", advice.partition("To lose what only")[0])
+    recover_as_advised(ledger).stop()
+
+
+def one_put_back_and_one_dead() -> None:
+    """The member on b answers the one on s, but never votes for it."""
+    ledger, _ = put_back_from_before_added_disk("b")
+    pull("c")
     recover_as_advised(ledger).stop()
 
 
@@ -427,6 +447,8 @@ run_cases(
     outvoted_and_given_up,
     without_quorum_and_chosen,
     without_quorum_and_given_up,
+    outvoted_and_half_set_aside,
+    one_put_back_and_one_dead,
     outvoted_and_pulled,
     every_disk_lost,
 )

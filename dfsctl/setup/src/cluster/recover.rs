@@ -76,7 +76,7 @@ pub async fn run(mut args: RecoverArgs, context: &Context) -> Result<(), CliErro
     for other in unknown {
         let name = &best.says.name;
         context.output.warning(format!(
-            "{other} also has metadata, and is no member for {name}. If {name} was put back from an older state, {other} may have \
+            "{other} also has metadata, and {name} does not list it as a member. If {name} was put back from an older state, {other} may have \
              files that a recovery drops: stop {name}, and ask again"
         ));
     }
@@ -181,7 +181,7 @@ fn choice_of_sides(left: &[Left]) -> Option<CliError> {
     );
     Some(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
         "nothing was changed. If `dfsctl serve` runs these servers, follow its log. Otherwise, to lose what only {older} has, stop \
-         {older}, move the data directory of each aside, and ask again. To lose what only {newer} has instead, stop {newer}, wait \
+         {older}, move that data aside, and ask again. To lose what only {newer} has instead, stop {newer}, wait \
          10 seconds, and ask again"
     )))
 }

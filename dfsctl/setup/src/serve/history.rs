@@ -288,7 +288,7 @@ impl Instance {
             // One that does not follow this group is claimed by this group itself.
             let follows =
                 |one: &v1::Member| one.name == member.name && one.voter && one.reachable && !one.lagging;
-            if is_outlived(&ready)
+            if has_code(&ready, OUTLIVED)
                 && client.members().await.is_ok_and(|listed| listed.members.iter().any(follows))
                 && let Some(error) = self.choice_of_groups().await
             {
@@ -307,7 +307,7 @@ impl Instance {
     pub async fn standstill(&self, probes: &[MemberProbe]) -> Option<CliError> {
         let stands_still = self.manifest.remote_members().next().is_none()
             && probes.iter().all(|(_, status, _)| *status != Some(200))
-            && probes.iter().any(|(_, _, ready)| is_outlived(ready));
+            && probes.iter().any(|(_, _, ready)| has_code(ready, OUTLIVED));
         if stands_still { self.choice_of_groups().await } else { None }
     }
 
@@ -315,7 +315,16 @@ impl Instance {
     /// quorum of the group of that time. None if a member with data is silent, or if the lists of voters show neither case.
     async fn choice_of_groups(&self) -> Option<CliError> {
         let has_data = |number: &u32| self.disks.get(number).is_some_and(Disk::has_member_data);
-        let with_data: Vec<_> = self.manifest.own_members().filter(|(number, _)| has_data(number)).collect();
+        // A member that starts blank writes its identity at once, and refuses a survey, because it knows no API key.
+        let probes = self.probe_members().await.unwrap_or_default();
+        let is_blank = |name: &str| {
+            probes.iter().any(|(member, _, ready)| member.name == name && has_code(ready, "member_waits"))
+        };
+        let with_data: Vec<_> = self
+            .manifest
+            .own_members()
+            .filter(|(number, member)| has_data(number) && !is_blank(&member.name))
+            .collect();
         let surveys = match self.connect(&self.manifest.admin_key).await {
             Ok(client) => client.surveys().await,
             Err(_) => Vec::new(),
@@ -431,14 +440,14 @@ fn outvoted(name: &str, older: &str, renames: &[String], way_to_others: &str) ->
     conflict(message).with_hint(format!(
         "nothing was deleted. If a disk is missing, mount it first. To go on from {name}, stop this server, run {}, and start it again. \
          It then asks for `dfsctl cluster recover`. That loses what only the other side has, including all that was written while the \
-         disk of {name} was away. To lose what only {name} has instead, {way_to_others}",
+         disk of {name} was away. To lose what only the side of {name} has instead, {way_to_others}",
         renames.join(" and ")
     ))
 }
 
 /// By the body of a member's `/ready`.
-fn is_outlived(ready: &str) -> bool {
-    readiness::code(&serde_json::from_str(ready).unwrap_or_default(), "cluster") == Some(OUTLIVED)
+fn has_code(ready: &str, code: &str) -> bool {
+    readiness::code(&serde_json::from_str(ready).unwrap_or_default(), "cluster") == Some(code)
 }
 
 fn has_voter(survey: &v1::SurveyResponse, name: &str) -> bool {

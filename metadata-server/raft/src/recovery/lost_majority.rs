@@ -136,8 +136,10 @@ pub async fn survey(local: &Local) -> Survey {
                     let (own, theirs) = (local.greeter.extent(), Extent::of(answer));
                     let is_at_odds = answer.lineage.is_some()
                         && (own.is_passed_over_by(theirs.last) || theirs.is_passed_over_by(own.last));
+                    // If it went back to before this member joined, it never asks this member, and so never learns of that.
+                    let is_from_before = answer.caller_is_no_member && theirs.applied < own.applied;
                     (member.applied, member.votes) =
-                        (theirs.applied, !greeting.stands_apart() && !is_at_odds);
+                        (theirs.applied, !greeting.stands_apart() && !is_at_odds && !is_from_before);
                     member.awaits_choice = greeting.is_forked && answer.knows_fork;
                     member.last = Some((answer.last_log_term, answer.last_log_index));
                     return (raft_id, member);
