@@ -357,7 +357,7 @@ def outvoted_and_chosen() -> None:
 
 
 def lose_an_older_member(lose: Callable[[str], object] = pull) -> tuple[Ledger, list[str], str]:
-    """The older group runs without s, so the log of c becomes the longer one. Then b is lost. Returns as `outvote_added_disk`."""
+    """The older group runs without s, so the log of c becomes the longer one. Then b is lost."""
     ledger, older_keys, _ = outvote_added_disk()
     pull("s")
     start(f"a b c {ONE}").stop()
@@ -384,7 +384,7 @@ def without_quorum_and_given_up() -> None:
 
 
 def outvoted_and_half_set_aside() -> None:
-    ledger, _, advice = lose_an_older_member(lambda disk: shutil.move(f"{disk}/metadata/member", f"{disk}/metadata/member.former-1"))
+    ledger, _, advice = lose_an_older_member(lambda disk: shutil.move(f"{disk}/metadata/member", f"{disk}/former"))
     set_aside("c", advice.partition("To lose what only")[0])
     recover_as_advised(ledger).stop()
 
