@@ -142,15 +142,11 @@ async fn most_advanced(client: &Client, lost: &[String]) -> Result<(Left, Vec<St
     if let Some(choice) = choice_of_sides(&left) {
         return Err(choice);
     }
-    let voters: Vec<String> = left
-        .iter()
-        .map(|one| &one.says)
-        .filter(|says| lists(says, &says.name))
-        .map(|says| says.name.clone())
-        .collect();
+    let voters: Vec<_> =
+        left.iter().map(|one| one.says.clone()).filter(|says| lists(says, &says.name)).collect();
     match (choose(left, lost), failed) {
         (Some(best), _) if !best.says.members.is_empty() => {
-            let unknown = voters.into_iter().filter(|name| !lists(&best.says, name)).collect();
+            let unknown = unknown_to(&best.says, &voters)?;
             Ok((best, unknown))
         }
         (_, Some(error)) => Err(CliError::from(error).with_hint(
@@ -176,14 +172,28 @@ fn choice_of_sides(left: &[Left]) -> Option<CliError> {
     let joined = |names: BTreeSet<&str>| Vec::from_iter(names).join(", ");
     let newer = joined(older.iter().flat_map(|says| &says.outlived_by).map(String::as_str).collect());
     let older = joined(older.iter().map(|says| says.name.as_str()).collect());
+    Some(two_sides(&older, &newer))
+}
+
+/// The `voters` that `best` does not list. Fails if one of them lists `best` and has applied more: then `best` is from before that
+/// voter joined, and its log is longer only by entries that were never committed.
+fn unknown_to(best: &v1::SurveyResponse, voters: &[v1::SurveyResponse]) -> Result<Vec<String>, CliError> {
+    let unknown = || voters.iter().filter(|other| !lists(best, &other.name));
+    match unknown().find(|other| lists(other, &best.name) && other.applied_index > best.applied_index) {
+        Some(newer) if !best.majority => Err(two_sides(&best.name, &newer.name)),
+        _ => Ok(unknown().map(|other| other.name.clone()).collect()),
+    }
+}
+
+fn two_sides(older: &str, newer: &str) -> CliError {
     let message = format!(
         "{older} went back in time, and {newer} did not. Each side may have files that the other lacks"
     );
-    Some(CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
-        "nothing was changed. If `dfsctl serve` runs these servers, follow its log. Otherwise, to lose what only {older} has, stop \
-         {older}, move that data aside, and ask again. To lose what only {newer} has instead, stop {newer}, wait \
-         10 seconds, and ask again"
-    )))
+    CliError { exit: Exit::Conflict, ..CliError::failed(message) }.with_hint(format!(
+        "nothing was changed. If `dfsctl serve` has printed steps for these servers, take those. Otherwise, to lose what only {older} \
+         has, stop {older}, move each stopped server's data directory aside, and ask again. To lose what only {newer} has instead, stop \
+         {newer}, wait 10 seconds, and ask again"
+    ))
 }
 
 fn choose(mut left: Vec<Left>, lost: &[String]) -> Option<Left> {
@@ -350,6 +360,20 @@ mod tests {
             assert!(choice.unwrap().message.starts_with("m3 went back in time, and m4 did not"));
         }
         assert!(choice_of_sides(&[left("m3", 5, false, &["m4"]), left("m4", 20, true, &[])]).is_none());
+    }
+
+    #[test]
+    fn a_recovery_does_not_pass_over_a_later_voter_that_has_applied_more() {
+        let says = |name: &str, applied_index, voters: [&str; 3]| v1::SurveyResponse {
+            name: name.into(),
+            applied_index,
+            members: voters.map(|name| v1::SurveyedMember { name: name.into(), ..Default::default() }).into(),
+            ..Default::default()
+        };
+        let best = says("m2", 100, ["m1", "m2", "m3"]);
+        let beside = |applied| unknown_to(&best, &[best.clone(), says("m4", applied, ["m2", "m3", "m4"])]);
+        assert!(beside(110).unwrap_err().message.starts_with("m2 went back in time, and m4 did not"));
+        assert_eq!(beside(90).unwrap(), ["m4"], "it may have been removed");
     }
 
     /// Of five members three were lost. The fourth still ran, but was no member of the new cluster, and nothing said that
