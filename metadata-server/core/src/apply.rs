@@ -9,7 +9,8 @@ use dfs_types::{DfsError, ErrorCode, Position};
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::ops::ctx::{Fault, NO_FACTS};
 pub use crate::rules::features::{
-    LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, RELEASE_0_12, require_level,
+    LATEST as LATEST_FEATURE_LEVEL, RELEASE_0_9, RELEASE_0_10, RELEASE_0_11, RELEASE_0_12, RELEASE_0_13,
+    require_level,
 };
 pub use crate::rules::saves::is_backup_name;
 

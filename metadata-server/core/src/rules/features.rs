@@ -39,10 +39,12 @@ pub const RELEASE_0_9: u32 = 9;
 pub const RELEASE_0_10: u32 = 10;
 /// The level of release 1.0.0-rc.1: compression, and shares that are bound to their folder.
 pub const RELEASE_0_11: u32 = 11;
-/// The level of release 1.0.0-rc.2. It is unreleased, so every change to `apply` since 1.0.0-rc.1 belongs to it.
+/// The level of release 1.0.0-rc.2: IAM policies, serials and the name index.
 pub const RELEASE_0_12: u32 = 12;
+/// The level of release 1.0.0-rc.3. It is unreleased, so every change to `apply` since 1.0.0-rc.2 belongs to it.
+pub const RELEASE_0_13: u32 = 13;
 /// The highest level this build knows.
-pub const LATEST: u32 = RELEASE_0_12;
+pub const LATEST: u32 = RELEASE_0_13;
 
 /// Refuses a kind that the cluster does not take yet. Before Bootstrap everything is allowed.
 pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
