@@ -13,10 +13,7 @@ use crate::scenario::{Tier, Weight};
 pub const CASES: Scenario = Scenario {
     name: "access-cases",
     about: "Fixed scripts of moves, restores, saves, revocations and publications expose no file and lose none.",
-    run: |_| {
-        let cases = std::env::var("CHAOS_CASES").unwrap_or_default();
-        run("cases.py", |command| command.args(cases.split([',', ' ']).filter(|name| !name.is_empty())))
-    },
+    run: |_| run("cases.py", with_chosen_cases),
     tier: Tier::Ci,
     weight: Weight::Busy,
     ..Scenario::DEFAULT
@@ -72,6 +69,56 @@ pub const POLICY_GUIDE: Scenario = Scenario {
     weight: Weight::Busy,
     ..Scenario::DEFAULT
 };
+
+pub const DENIES: Scenario = Scenario {
+    name: "access-denies",
+    about: "A Deny in a bucket, IAM, key or session policy stops each request that it names, or the policy is refused.",
+    run: |_| run("denies.py", with_chosen_cases),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const PUBLIC: Scenario = Scenario {
+    name: "access-public",
+    about: "Nothing becomes public by an ACL or an upload link unless the owner allows it, and S3 reports what is public.",
+    run: |_| run("public.py", with_chosen_cases),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const NARROW_KEYS: Scenario = Scenario {
+    name: "access-narrow-keys",
+    about: "A narrowed key reads and learns nothing beyond its folder and bucket, and a revoked key stays revoked.",
+    run: |_| run("narrow_keys.py", with_chosen_cases),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const DERIVED_FILES: Scenario = Scenario {
+    name: "access-derived-files",
+    about: "A conflict copy, an editor's backup and a download are no more open than their source.",
+    run: |_| run("derived_files.py", with_chosen_cases),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const REFUSALS: Scenario = Scenario {
+    name: "access-refusals",
+    about: "A command that would give access by the way is refused without the flag that names the gain.",
+    run: |_| run("refusals.py", with_chosen_cases),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+fn with_chosen_cases(command: &mut Command) -> &mut Command {
+    let cases = std::env::var("CHAOS_CASES").unwrap_or_default();
+    command.args(cases.split([',', ' ']).filter(|name| !name.is_empty()))
+}
 
 /// The script starts its own cluster. Its namespaces end all servers and mounts with it.
 fn run(script: &str, adjust: impl FnOnce(&mut Command) -> &mut Command) -> Result<()> {
