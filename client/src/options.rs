@@ -136,6 +136,8 @@ pub struct BucketOptions {
     pub object_lock: Option<v1::ObjectLock>,
     /// Only when the bucket is changed, and for administrators: its new owner. Empty: the owner stays.
     pub owner: String,
+    /// Changes the owner even if the new owner's IAM policies then open the bucket to others.
+    pub allow_shared: bool,
     /// Only when the bucket is changed: publishes each file that it gets from now on. Unspecified: no more.
     pub publish: Option<v1::DagProfile>,
 }

@@ -53,6 +53,7 @@ impl Client {
             policy: options.wire_policy(),
             keep_ms: options.keep_ms,
             owner: options.owner.clone(),
+            allow_shared: options.allow_shared,
             versioning: options.versioning as i32,
             object_lock: options.object_lock,
             publish: options.publish.map(Into::into),

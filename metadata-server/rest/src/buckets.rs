@@ -82,6 +82,7 @@ pub async fn set_bucket(
         dry_run: is_dry_run.then(|| policy.unwrap_or_default()),
         keep_ms: wanted.keep_ms,
         owner: wanted.owner.unwrap_or_default(),
+        allow_shared: wanted.allow_shared.unwrap_or_default(),
         versioning: wanted.versioning.map_or(v1::Versioning::Unspecified, v1::Versioning::from).into(),
         object_lock: None,
         publish: None,

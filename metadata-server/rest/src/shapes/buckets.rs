@@ -60,6 +60,8 @@ pub struct SetBucket {
     pub versioning: Option<Versioning>,
     /// Gives the bucket to this user. Only for administrators.
     pub owner: Option<String>,
+    /// Changes the owner even if the new owner's IAM policies then open the bucket to others.
+    pub allow_shared: Option<bool>,
 }
 
 /// A deleted bucket.
