@@ -261,6 +261,8 @@ pub struct CopyOptions {
     pub lock: Option<v1::Lock>,
     /// Keeps type, metadata, tags and ACL of the version that is replaced.
     pub edit: Option<v1::Edit>,
+    /// Restores an earlier version under its own name even if it gets [new readers](crate::Client::new_readers).
+    pub allow_shared: bool,
 }
 
 /// What to list. `Listing::all("photos")` lists every file of a bucket.

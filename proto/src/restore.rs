@@ -106,6 +106,7 @@ impl BatchedCopy {
             from: Some(v1::FileSelector { by, version: self.from_version }),
             to: self.to,
             if_version: self.if_version,
+            allow_shared: self.allow_shared,
             ..Default::default()
         }
     }

@@ -88,7 +88,7 @@ cases! {
             from: format!("/{}/x", t.bucket),
             from_version: t.old().and_then(|old| old.version),
             to: format!("/{}/z", t.bucket),
-            if_version: None,
+            ..Default::default()
         }]
     };
     get_lifecycle: GetLifecycleRequest, Manage, |t| { bucket: t.bucket.clone() };

@@ -291,6 +291,7 @@ impl Client {
             tags: own.tags.clone().unwrap_or_default().into_iter().collect(),
             lock: own.lock,
             edit: own.edit.clone(),
+            allow_shared: own.allow_shared,
         };
         self.change(build).await
     }

@@ -345,6 +345,7 @@ fn copy_of(file: &RestoredFile) -> BatchedCopy {
         from_version: file.from_version,
         to: path,
         if_version: Some(file.if_version),
+        allow_shared: false,
     }
 }
 

@@ -151,6 +151,8 @@ pub async fn restore(client: &Client, form: RestoreForm) -> Result<Value> {
                 from_version: Some(earlier.version),
                 to: head.path,
                 if_version: Some(if_version),
+                // The page has asked for consent, after a dry run.
+                allow_shared: true,
             }),
             Action::Deleted => deletes.push((head.path, if_version)),
             Action::Newer => newer += 1,

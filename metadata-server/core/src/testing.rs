@@ -591,5 +591,5 @@ pub fn set_quota(account: Account, bytes: Option<u64>, files: Option<u64>) -> Ki
 }
 
 pub fn revoke(id: &[u8]) -> Kind {
-    Kind::RevokeCredential(v1::RevokeCredential { credential_id: id.to_vec().into() })
+    Kind::RevokeCredential(v1::RevokeCredential { credential_id: id.to_vec().into(), ..Default::default() })
 }

@@ -12,7 +12,7 @@ async fn put(client: &mut Client, path: &str) {
 }
 
 fn copy(from: &str, to: &str, if_version: Option<u64>) -> v1::BatchedCopy {
-    v1::BatchedCopy { from: from.into(), from_version: None, to: to.into(), if_version }
+    v1::BatchedCopy { from: from.into(), to: to.into(), if_version, ..Default::default() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! The administrator's key pair, for S3 and the console, and the `s3.env` that holds it.
 //!
 //! The metadata service compares and replaces the pair. Only the variables ever replace one: a start without them, or with a
-//! lost or outdated `s3.env`, leaves the pair that clients use.
+//! lost or outdated `s3.env`, leaves the pair that clients use. No start brings back a revoked pair.
 
 use std::path::Path;
 
@@ -110,17 +110,26 @@ pub(super) async fn apply(
     let (saved, [user, password]) = (RootKey::saved_in(s3_env), ROOT_PAIRS[0]);
     match (given, present) {
         (Some(pair), present) => {
-            let key = pair.install(client).await?;
-            match present {
-                Some(former) if key.position > former.position => output.note(
+            // Below feature level 13 the cluster keeps no record of a revocation, and only the saved pair shows it.
+            let installed = match present.is_none() && saved.as_ref() == Some(&pair) {
+                true => None,
+                false => match pair.install(client).await {
+                    Err(error) if error.reason() == "root_key_revoked" => None,
+                    outcome => Some(outcome?),
+                },
+            };
+            // The start goes on, so that a reboot does not take the files from all other keys.
+            let Some(key) = installed else {
+                output.warning(format!(
+                    "the root key of the variables was revoked, and stays so: set a new {password} and restart"
+                ));
+                return Ok(present.map(|key| key.access_key));
+            };
+            if present.is_some_and(|former| key.position > former.position) {
+                output.note(
                     "the administrator's key pair has changed: the former one has ended, with its console sessions and \
                      the share links that were made in them",
-                ),
-                None if saved.as_ref() == Some(&pair) => output.warning(
-                    "the administrator's key pair was revoked, and the variables have made it valid again: if it has \
-                     leaked, change them and restart",
-                ),
-                _ => {}
+                );
             }
             save(&pair)?;
             Ok(Some(key.access_key))

@@ -132,7 +132,8 @@ fn a_link_ends_with_the_right_of_its_maker_and_with_the_file() {
         (
             "the first API key revoked",
             |world, _, bob, _| {
-                let revoke = v1::RevokeCredential { credential_id: bob.to_vec().into() };
+                let revoke =
+                    v1::RevokeCredential { credential_id: bob.to_vec().into(), ..Default::default() };
                 world.ok(world.admin, Kind::RevokeCredential(revoke));
             },
             ErrorCode::Unauthenticated,
@@ -275,7 +276,7 @@ fn a_link_ends_with_the_credential_that_made_it() {
     });
     let [(key, link), (_, other)] = made;
     assert_eq!(reads(&world, bob, &link, "/photos/a"), Ok(()));
-    world.ok(bob, Kind::RevokeCredential(v1::RevokeCredential { credential_id: key }));
+    world.ok(bob, Kind::RevokeCredential(v1::RevokeCredential { credential_id: key, ..Default::default() }));
     assert_eq!(reads(&world, bob, &link, "/photos/a"), Err(ErrorCode::Unauthenticated));
     assert_eq!(reads(&world, bob, &other, "/photos/a"), Ok(()));
     let ended = query::links_of(&world.kv, bob).unwrap();

@@ -5,10 +5,10 @@ use dfs_types::{CredentialId, ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::rights::Operation;
-use crate::rows::credentials::Credentials;
+use crate::rows::credentials::{Credentials, ImportedAccessKeys};
 use crate::rows::principals::Principals;
 use crate::rules::forms::{self, Check};
-use crate::rules::{credentials, links};
+use crate::rules::{credentials, features, links};
 
 pub(super) fn check(c: &v1::RevokeCredential) -> Check {
     forms::id(&c.credential_id, "credential id")
@@ -33,6 +33,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RevokeCredential) -> OpResult {
         credentials::revoke_first_key(ctx, owner)?;
     } else {
         end_logins_of_root_key(ctx, owner, id)?;
+        if !c.root_secret_id.is_empty() && ctx.feature_level()? >= features::RELEASE_0_13 {
+            ctx.put::<ImportedAccessKeys>(&CredentialId::from_slice(&c.root_secret_id)?, &());
+        }
         credentials::delete(ctx, owner, id);
         links::end_with(ctx, owner, id)?;
     }

@@ -151,7 +151,7 @@ pub use nodes::{
 };
 pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
-    principals_page,
+    principals_page, was_imported,
 };
 pub(crate) use public_files::ANY_NAME;
 pub use public_files::{PublicPage, public_files};

@@ -6,7 +6,7 @@ use dfs_types::{BucketId, CredentialId, DfsError, PrincipalId};
 
 use crate::authz::Authorized;
 use crate::kv::KvRead;
-use crate::rows::credentials::{Credentials, CredentialsByPrincipal};
+use crate::rows::credentials::{Credentials, CredentialsByPrincipal, ImportedAccessKeys};
 use crate::rows::permissions::Permissions;
 use crate::rows::principals::{Principals, PrincipalsByKey, PrincipalsByName};
 use crate::rows::{self, Tail};
@@ -45,6 +45,11 @@ pub fn principals_page(
 
 pub fn credential(kv: &dyn KvRead, id: CredentialId) -> Result<Option<v1::CredentialRow>, DfsError> {
     Ok(rows::get::<Credentials>(kv, &id)?)
+}
+
+/// Whether this is the id of an access key that was ever imported, or of the secret of a revoked root key.
+pub fn was_imported(kv: &dyn KvRead, id: CredentialId) -> Result<bool, DfsError> {
+    Ok(rows::get::<ImportedAccessKeys>(kv, &id)?.is_some())
 }
 
 /// The credentials of a principal, beside its first API key.

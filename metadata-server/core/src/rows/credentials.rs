@@ -12,6 +12,7 @@ row!(
     CredentialsByPrincipal: CredentialByPrincipal, (PrincipalId, CredentialId) => ());
 row!(
     /// Every S3 key pair that was ever imported. The row outlives its credential, so a revoked pair cannot come back.
+    /// From level 13, also the secret of each revoked root key.
     ImportedAccessKeys: ImportedAccessKey, CredentialId => ());
 row!(
     /// (hash of issuer and subject) -> credential.

@@ -86,7 +86,7 @@ mod tests {
         }
         assert_eq!(networks(&world, ann.0), MAX_KEY_NETWORKS);
         // Revoked keys leave nothing behind.
-        let revoke = v1::RevokeCredential { credential_id: ann.to_vec().into() };
+        let revoke = v1::RevokeCredential { credential_id: ann.to_vec().into(), ..Default::default() };
         world.ok(world.admin, Kind::RevokeCredential(revoke));
         assert_eq!(networks(&world, ann.0), 0);
         world.ok(CLUSTER, tick(vec![], vec![used(&ann.0, 1)]));

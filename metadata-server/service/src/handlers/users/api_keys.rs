@@ -198,7 +198,9 @@ impl Session {
         &self,
         request: v1::RevokeApiKeyRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
-        let kind = Kind::RevokeCredential(v1::RevokeCredential { credential_id: request.credential_id });
+        let credential_id = request.credential_id;
+        let root_secret_id = self.root_secret_to_end(&credential_id).await?;
+        let kind = Kind::RevokeCredential(v1::RevokeCredential { credential_id, root_secret_id });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })
     }

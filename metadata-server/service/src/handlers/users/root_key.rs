@@ -1,9 +1,10 @@
 //! The root key: an imported S3 key pair of the first administrator that also logs in, as MinIO's root credentials do.
-//! `dfsctl serve` states it at every start, so stating the present pair changes nothing.
+//! `dfsctl serve` states it at every start, so stating the present pair changes nothing, and a revoked secret is refused for good.
 
+use bytes::Bytes;
 use dfs_proto::v1;
-use dfs_types::{DfsError, ErrorCode, PrincipalId};
-use metadata_core::apply::{RELEASE_0_11, require_level};
+use dfs_types::{CredentialId, DfsError, ErrorCode, PrincipalId};
+use metadata_core::apply::{RELEASE_0_11, RELEASE_0_13, require_level};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use server_kit::credentials::equal;
@@ -49,6 +50,10 @@ impl Session {
             let message = format!("only the user {ADMIN_NAME} can have the root key");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
+        if query::was_imported(&view, self.root_secret_id(&view, secret_key)?)? {
+            let message = "a root key with this secret was revoked: choose a new secret";
+            return Err(DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("root_key_revoked"));
+        }
         let present = find(&view, |key| key == access_key)?;
         let name = access_key.to_ascii_lowercase();
         if let Some(row) = present {
@@ -66,5 +71,26 @@ impl Session {
             hash: Some(self.parts().users.passwords.hash(secret_key.clone(), pepper, salt).await?),
             ..Default::default()
         })))
+    }
+
+    /// What the revocation of this credential leaves in the state. Empty unless it is the root key.
+    pub(super) async fn root_secret_to_end(&self, credential_id: &[u8]) -> Result<Bytes, DfsError> {
+        let view = self.view().await?;
+        let root = find(&view, |_| true)?.filter(|row| row.credential_id.as_ref() == credential_id);
+        let Some(row) = root.filter(|_| require_level(&view, RELEASE_0_13).is_ok()) else {
+            return Ok(Bytes::new());
+        };
+        let access_key = row.imported.as_ref().map_or("", |pair| pair.access_key.as_str());
+        let secret_key = secret_of(&self.parts().keyring, &row, access_key)?;
+        Ok(self.root_secret_id(&view, &secret_key)?.to_vec().into())
+    }
+
+    /// The access key has no part in it, because the secret alone logs `admin` in.
+    fn root_secret_id(&self, kv: &dyn KvRead, secret_key: &str) -> Result<CredentialId, DfsError> {
+        let pepper = self.operations.pepper(kv)?;
+        let key = Zeroizing::new(blake3::derive_key("dfs id of a root secret v1", pepper.expose()));
+        let mut id = [0; 16];
+        blake3::Hasher::new_keyed(&key).update(secret_key.as_bytes()).finalize_xof().fill(&mut id);
+        Ok(CredentialId(id))
     }
 }
