@@ -70,6 +70,9 @@ enum BucketCommand {
         /// Give the bucket to this user (administrators only)
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
+        /// Change the owner even if the new owner's policies then open the bucket to other users
+        #[arg(long, requires = "owner")]
+        allow_shared: bool,
         /// Publish each file that the bucket gets from now on, so that everybody can read it by its CID. The profile says how
         /// content becomes blocks. `none` ends that, and what is published stays so
         #[arg(long, value_name = "PROFILE", value_parser = profiles_or_none())]
@@ -312,14 +315,15 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             let backlog = Backlog::of_bucket(&client, &mut bucket).await?;
             show_with(&bucket, backlog, None, context)
         }
-        BucketCommand::Set { name, settings, owner, publish, dry_run, wait, countdown } => {
+        BucketCommand::Set { name, settings, owner, allow_shared, publish, dry_run, wait, countdown } => {
             if settings.is_empty() && owner.is_none() && publish.is_none() {
                 return Err(CliError::usage(
                     "nothing to change: give --copies, --erasure, --compression, --trash-retention, --versioning, --lock, --publish or --owner",
                 ));
             }
             let options = settings.options(Some(&name), &client, context).await?;
-            let options = BucketOptions { owner: owner.unwrap_or_default(), publish, ..options };
+            let options =
+                BucketOptions { owner: owner.unwrap_or_default(), allow_shared, publish, ..options };
             if dry_run {
                 return bucket_conversion::show_estimate(
                     &name,
@@ -340,7 +344,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             let handover = Handover::before(&client, &name, &options.owner).await;
             let mut bucket = client.set_bucket(&name, options).await?;
             if let Some(handover) = handover {
-                handover.name_changes(&client, &bucket, context).await;
+                handover.name_losers(&client, &bucket, context).await;
             }
             if stops_rising {
                 context.output.note(format!(

@@ -1,5 +1,5 @@
-//! Names the users whose access changes when a bucket gets another owner. An IAM policy reaches the buckets of its owner, so the
-//! holders of the new owner's policies gain the bucket, and those of the former owner's lose it.
+//! Names the users who lose access when a bucket gets another owner. An IAM policy reaches the buckets of its owner, so the holders
+//! of the former owner's policies lose the bucket. The cluster itself refuses a change by which others would gain it.
 
 use std::collections::BTreeMap;
 
@@ -36,28 +36,21 @@ impl Handover {
         Some(Self { former_owner: client.bucket(bucket).await.ok()?.owner_name, holders })
     }
 
-    pub async fn name_changes(self, client: &Client, bucket: &v1::Bucket, context: &Context) {
-        let (name, former) = (&bucket.name, &self.former_owner);
-        let report = format!("`dfsctl access dfs://{name}/`");
+    pub async fn name_losers(self, client: &Client, bucket: &v1::Bucket, context: &Context) {
+        let name = &bucket.name;
         let Ok(now) = holders(client, name).await else {
-            return context.output.warning(format!("who has access now is unknown: see {report}"));
+            return context
+                .output
+                .warning(format!("who has lost access is unknown: see `dfsctl access dfs://{name}/`"));
         };
-        let with_more = |more: &Holders, less: &Holders| {
-            let has_more = |(holder, rights): &(&String, &[Extent; 4])| {
-                let others = less.get(*holder).copied().unwrap_or_default();
-                ![former, &bucket.owner_name].contains(holder)
-                    && rights.iter().zip(others).any(|(own, other)| *own > other)
-            };
-            some_of(&more.iter().filter(has_more).map(|(holder, _)| holder.as_str()).collect::<Vec<_>>())
+        let has_lost = |(holder, before): &(&String, &[Extent; 4])| {
+            let after = now.get(*holder).copied().unwrap_or_default();
+            ![&self.former_owner, &bucket.owner_name].contains(holder)
+                && before.iter().zip(after).any(|(before, after)| *before > after)
         };
-        if let Some(gainers) = with_more(&now, &self.holders) {
-            context.output.warning(format::printable(&format!(
-                "the policies of {} now open {name} to {gainers}. {report} says why, and `dfsctl bucket set {name} --owner \
-                 {former}` gives the bucket back",
-                bucket.owner_name
-            )));
-        }
-        if let Some(losers) = with_more(&self.holders, &now) {
+        let losers: Vec<_> =
+            self.holders.iter().filter(has_lost).map(|(holder, _)| holder.as_str()).collect();
+        if let Some(losers) = some_of(&losers) {
             let warning =
                 format!("with the former owner's rights, access to {name} has ended or shrunk for {losers}");
             context.output.warning(format::printable(&warning));

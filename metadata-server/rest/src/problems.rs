@@ -126,7 +126,7 @@ sets! {
     OfUploadLook: false, &[], [UploadNotFound];
     OfUploadAbort: false, CHANGES, [UploadNotFound];
     OfBucketCreate: true, CHANGES, [InvalidName, AlreadyExists, QuotaExceeded];
-    OfBucketChange: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, QuotaExceeded];
+    OfBucketChange: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, FailedPrecondition, QuotaExceeded];
     OfBucketDelete: false, CHANGES, [InvalidName, BucketNotFound, BucketNotEmpty];
     OfBucketShare: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, FailedPrecondition, Unimplemented];
     OfQuota: true, CHANGES, [InvalidName, BucketNotFound, PrincipalNotFound, FailedPrecondition];

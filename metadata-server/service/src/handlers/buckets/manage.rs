@@ -14,6 +14,7 @@ use metadata_core::kv::KvRead;
 use metadata_core::{policy, query};
 
 use super::access::{check_level, is_public};
+use super::new_owner;
 use crate::handlers::users::principals::{grantee, name_of, named};
 use crate::keyring::FIRST_KEK_GENERATION;
 use crate::pipeline::session::{Session, cluster_row};
@@ -249,14 +250,21 @@ impl Session {
         let estimate = recoded.map(|wanted| self.estimate(&view, Some(&bucket), wanted)).transpose()?;
         // Below that level no bucket compresses, so `none` holds already.
         let can_compress = cluster_row(&view)?.feature_level >= RELEASE_0_11;
+        let owner = match request.owner.as_str() {
+            "" => Default::default(),
+            owner => named(&view, owner)?.principal_id,
+        };
+        // Apply refuses other callers, who must not learn the names of policies.
+        let may_give = self.viewer()?.is_admin() && !self.viewer()?.is_restricted();
+        if may_give && !owner.is_empty() && owner != bucket.owner && !request.allow_shared {
+            let (view, bucket, owner) = (view.clone(), v1::BucketRow::clone(&bucket), owner.clone());
+            self.scan(move |_| new_owner::refuse_new_readers(&view, &bucket, &owner)).await?;
+        }
         let kind = Kind::SetBucket(v1::SetBucket {
             name: name.to_string(),
             policy: wanted,
             keep_ms: request.keep_ms,
-            owner: match request.owner.as_str() {
-                "" => Default::default(),
-                owner => named(&view, owner)?.principal_id,
-            },
+            owner,
             versioning: request.versioning,
             object_lock: request.object_lock,
             publish: request.publish,

@@ -9,6 +9,7 @@ mod default_redundancy;
 mod folder_grants;
 mod import;
 mod lifecycle;
+mod new_owner;
 pub(crate) mod policy_document;
 mod policy_estimate;
 mod policy_scope;
