@@ -65,6 +65,9 @@ Examples:
         name: String,
         #[arg(value_name = "USER|GROUP")]
         with: String,
+        /// Detach it even if the user keeps the policy through a group
+        #[arg(long)]
+        allow_inherited: bool,
     },
 }
 
@@ -126,12 +129,41 @@ pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Result<(), CliEr
             })
         }
         PolicyCommand::Attach { name, with } => attach(&client, &name, &with, true, context).await,
-        PolicyCommand::Detach { name, with } => attach(&client, &name, &with, false, context).await,
+        PolicyCommand::Detach { name, with, allow_inherited } => {
+            if !allow_inherited {
+                refuse_inherited(&client, &name, &with).await?;
+            }
+            attach(&client, &name, &with, false, context).await
+        }
     }
 }
 
 pub(crate) fn read(file: &Path) -> Result<String, CliError> {
     Ok(text_file::read_not_blank(crate::rule_file::path_of(file), "a policy in JSON")?.to_string())
+}
+
+/// Whoever detaches a policy means that its rights end.
+async fn refuse_inherited(client: &Client, name: &str, with: &str) -> Result<(), CliError> {
+    let holder = match client.principal(with).await {
+        // The refusal that counts, also for the audit log, is that of the change.
+        Err(error) if !error.is_retryable() => return Ok(()),
+        holder => holder?,
+    };
+    for group in &holder.groups {
+        let found = match client.principal(group).await {
+            Err(error) if !error.is_retryable() => continue,
+            found => found?,
+        };
+        if found.policies.iter().any(|policy| policy == name) {
+            let message = format!(
+                "nothing was changed, because {with} would still have {name} through the group {group}"
+            );
+            return Err(CliError::failed(message).with_hint(format!(
+                "run `dfsctl group leave {group} {with}` first. If {with} is to keep the policy, add --allow-inherited"
+            )));
+        }
+    }
+    Ok(())
 }
 
 async fn attach(
@@ -152,9 +184,6 @@ async fn attach(
     let policy = client.iam_policy(name).await?;
     if attached {
         policy.warnings.iter().for_each(|warning| context.output.warning(warning));
-    }
-    for group in holder.groups.iter().filter(|group| !attached && policy.groups.contains(group)) {
-        context.output.warning(format!("{with} still has {name} through the group {group}"));
     }
     let value = json!({
         "name": name,
