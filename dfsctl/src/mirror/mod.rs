@@ -23,7 +23,7 @@ Examples:
   dfsctl mirror photos --to standby --limit-rate 10M    reads and sends at 10 MiB/s each
   dfsctl mirror dfs://photos/2026/ --to site2/dfsctl.toml
   dfsctl mirror --all --to standby --dry-run            how far behind is it?
-  dfsctl mirror photos --to s3://offsite/photos --s3-credentials offsite.env --follow";
+  dfsctl mirror photos --to s3://offsite/photos --s3-credentials offsite.env --allow-plaintext --follow";
 
 /// Copy buckets into a second cluster or an S3 server, keep them up to date, and report the lag
 ///
@@ -31,7 +31,7 @@ Examples:
 /// ETag. Missing buckets are created. Files that were written at the destination are never deleted. If the source was
 /// restored, rolled back or emptied, the mirror stops and says why. `dfsctl fail-back` is the way back.
 ///
-/// An S3 server gets the files in plaintext, and there is no fail-back from it.
+/// An S3 server gets the files in plaintext, so it needs --allow-plaintext, and there is no fail-back from it.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MirrorArgs {
@@ -51,6 +51,12 @@ pub(crate) struct MirrorArgs {
     /// Also replace files that were not mirrored from the source
     #[arg(long)]
     overwrite: bool,
+    /// Mirror to an S3 server, although whoever runs it can read the files
+    #[arg(long)]
+    allow_plaintext: bool,
+    /// Mirror into a bucket of the second cluster that is public, or that publishes its files
+    #[arg(long)]
+    allow_shared: bool,
     /// For one pass, follow a source that was restored, emptied or made anew. This can destroy the only copy of a file
     #[arg(long, conflicts_with = "follow")]
     force: bool,
@@ -123,12 +129,17 @@ pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliEr
         // The source has no limit of its own, because all that is read from it is sent.
         let client = args.s3.open(context.output).await?.with_rate_limit(args.rate.limit());
         let server = S3Destination::new(client, &args.to, &scope)?;
+        if !args.allow_plaintext && !args.dry_run {
+            let message = format!(
+                "{} would get the files in plaintext, and there is no fail-back from it",
+                server.url()
+            );
+            return Err(CliError::usage(message).with_hint(
+                "`dfsctl cluster backup --content` makes an encrypted copy. If the server may read the files, add \
+                 --allow-plaintext",
+            ));
+        }
         let source = context.client().await?;
-        context.output.warning(format::printable(&format!(
-            "{} gets the files in plaintext, and there is no fail-back from it. `dfsctl cluster backup --content` makes an \
-             encrypted copy",
-            server.url()
-        )));
         return follow(&args, scope, &source, Destination::S3(&server), context).await?.outcome();
     }
     let S3Flags { s3_endpoint, s3_credentials, .. } = &args.s3;
@@ -162,6 +173,7 @@ async fn follow(
     let options = MirrorOptions {
         delete: args.delete,
         overwrite: args.overwrite,
+        allow_shared: args.allow_shared,
         force: args.force,
         dry_run: args.dry_run,
         incremental: args.incremental || args.follow,

@@ -80,6 +80,8 @@ impl Scope {
 pub struct MirrorOptions {
     pub delete: bool,
     pub overwrite: bool,
+    /// Writes into a bucket that is public. The policies that protect files at the source are not mirrored.
+    pub allow_shared: bool,
     /// Takes the source as it is, also where that destroys the only copy of a file.
     pub force: bool,
     pub dry_run: bool,

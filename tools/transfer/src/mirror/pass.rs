@@ -68,6 +68,14 @@ impl Pass<'_> {
             found => found,
         };
         let (has_destination, target) = (found.is_some(), found.unwrap_or_default());
+        if target.is_public && !self.options.allow_shared && !dry_run {
+            // The way out is part of the message, because a mirror that follows prints no hints.
+            return Err(CliError::failed(format!(
+                "nothing was copied, because {} is public at the destination, and the source's policies do not protect the \
+                 copies: close it, or add --allow-shared",
+                folder.bucket
+            )));
+        }
         let mut until = u64::MAX;
         loop {
             let stored = file.load(&bucket);

@@ -37,6 +37,8 @@ pub(super) struct TargetBucket {
     pub id: String,
     /// Those of a mirror in the other direction.
     pub reverse: Markers,
+    /// Anonymous callers can use it, or it publishes what it gets. Only a cluster says so, and only its managers learn the former.
+    pub is_public: bool,
 }
 
 /// A write as the destination's feed shows it: its kind, and the version.
@@ -241,5 +243,6 @@ impl<'a> Target<'a> {
 }
 
 fn of_cluster(bucket: &v1::Bucket) -> TargetBucket {
-    TargetBucket { id: hex(&bucket.bucket_id), reverse: Markers::of(bucket) }
+    let is_public = bucket.public || bucket.publish() != v1::DagProfile::Unspecified;
+    TargetBucket { id: hex(&bucket.bucket_id), reverse: Markers::of(bucket), is_public }
 }
