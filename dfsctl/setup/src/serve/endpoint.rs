@@ -7,6 +7,7 @@ use dfs_proto::join::address;
 use http::Uri;
 
 use super::certificate::OwnCertificate;
+use super::minio_variables;
 use crate::CliError;
 use crate::machine::client_config::covered_name;
 
@@ -51,7 +52,8 @@ pub(super) struct Endpoint {
     pub web_url: String,
     /// Of files over HTTP. A single public URL leads to the S3 port, which serves only the share links of the web port.
     pub files_url: String,
-    pub console_url: String,
+    /// None: there is no console.
+    pub console_url: Option<String>,
     certificate: Option<OwnCertificate>,
     /// The hosts of the URLs, as far as they were stated. Without any, the console shows the host that its browser uses.
     hosts: Vec<String>,
@@ -108,7 +110,8 @@ impl EndpointArgs {
             files_url: if web_url == s3_url { direct(web_port) } else { web_url.clone() },
             s3_url,
             web_url,
-            console_url: direct(console_port),
+            console_url: (!minio_variables::closes_console(&|name| std::env::var_os(name)))
+                .then(|| direct(console_port)),
             certificate,
             has_proxy: public.first().is_some_and(|url| !is_direct(url)),
             hosts: host.into_iter().chain(public.into_iter().map(|url| url.host)).collect(),
@@ -122,13 +125,20 @@ impl EndpointArgs {
 }
 
 impl Endpoint {
+    /// Those that the gateway opens, each with the word that its options begin with.
+    pub(super) fn ports(&self) -> Vec<(&'static str, u16)> {
+        let console = self.console_url.is_some().then_some(("console", self.console_port));
+        [Some(("s3", self.s3_port)), console, Some(("web", self.web_port))].into_iter().flatten().collect()
+    }
+
     pub(super) fn gateway_arguments(&self) -> Vec<String> {
-        let mut arguments = vec!["--console-any-host".to_owned()];
+        let mut arguments =
+            Vec::from_iter(self.console_url.is_some().then(|| "--console-any-host".to_owned()));
         if self.plain_http {
             arguments.push("--plain-http-anywhere".to_owned());
         }
         let mut add = |name: &str, value: String| arguments.extend([format!("--{name}"), value]);
-        for (name, port) in [("s3", self.s3_port), ("console", self.console_port), ("web", self.web_port)] {
+        for (name, port) in self.ports() {
             add(&format!("{name}-listen"), SocketAddr::new(self.listen, port).to_string());
         }
         if let Some(own) = &self.certificate {

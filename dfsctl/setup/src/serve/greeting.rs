@@ -45,7 +45,7 @@ impl Instance {
         let mut lines = vec![
             "Ready.".to_owned(),
             format!("  S3          {}", endpoint.s3_url),
-            format!("  Console     {}", endpoint.console_url),
+            format!("  Console     {}", endpoint.console_url.as_deref().unwrap_or("off")),
             format!("  HTTP files  {}", endpoint.files_url),
             format!("  REST        {}", self.rest_url()),
         ];

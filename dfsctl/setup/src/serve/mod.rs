@@ -146,7 +146,7 @@ async fn serve(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         offer,
     };
     let (pair, buckets) = (RootKey::from_variables(context.output)?, FirstBuckets::from_variables()?);
-    minio_variables::warn_of_unused(context.output);
+    minio_variables::check_unused(context.output)?;
     let mut instance = Instance::open(&options, context.output).await?;
 
     let work = Box::pin(async {

@@ -65,33 +65,24 @@ impl Instance {
         }
     }
 
-    fn public_ports(&self) -> [(u16, &'static str); 3] {
-        let endpoint = &self.endpoint;
-        [
-            (endpoint.s3_port, "--s3-port"),
-            (endpoint.console_port, "--console-port"),
-            (endpoint.web_port, "--web-port"),
-        ]
-    }
-
     /// An internal port that another program has taken is given up, unless other members know it.
     pub async fn must_have_free_ports(&mut self) -> Result<(), CliError> {
-        let (end, public) = (Instant::now() + PORT_PATIENCE, self.public_ports());
-        for (port, option) in public {
+        let (end, public) = (Instant::now() + PORT_PATIENCE, self.endpoint.ports());
+        for &(name, port) in &public {
             while let Err(error) = TcpListener::bind((self.endpoint.listen, port)) {
                 if error.kind() != ErrorKind::AddrInUse || Instant::now() >= end {
                     return Err(conflict(format!(
                         "cannot listen on port {port} of {}: {error}",
                         self.endpoint.listen
                     ))
-                    .with_hint(format!("choose another one with {option}")));
+                    .with_hint(format!("choose another one with --{name}-port")));
                 }
                 sleep(Duration::from_millis(20)).await;
             }
         }
         let ip = self.listen_ip();
         let is_taken =
-            |port: u16| public.iter().any(|(own, _)| *own == port) || TcpListener::bind((ip, port)).is_err();
+            |port: u16| public.iter().any(|(_, own)| *own == port) || TcpListener::bind((ip, port)).is_err();
         let may_move = self.manifest.members.len() <= 1 && !self.manifest.has_peers;
         for record in self.manifest.disks.values_mut() {
             if is_taken(record.port) {
@@ -114,7 +105,7 @@ impl Instance {
 
     /// They follow the default ports. A server with other ports may be one of several, and gets a random range.
     pub fn assign_ports(&mut self) -> Result<(), CliError> {
-        let mut taken: BTreeSet<u16> = self.public_ports().iter().map(|(port, _)| *port).collect();
+        let mut taken: BTreeSet<u16> = self.endpoint.ports().into_iter().map(|(_, port)| port).collect();
         let all = self.manifest.disks.iter_mut().flat_map(|(number, disk)| {
             let of_node = (!is_metadata_disk(*number)).then_some(&mut disk.port);
             disk.member.iter_mut().map(|member| &mut member.port).chain(of_node)
