@@ -248,6 +248,20 @@ impl Session {
         }
         let row = named(&view, &request.name)?;
         let id = PrincipalId::from_slice(&row.principal_id)?;
+        // The removal frees the identity, and a new user has neither the Denies of this one nor its being disabled.
+        let providers = &self.parts().users.providers;
+        if query::identity_of(&view, &row)?.is_some_and(|identity| providers.creates_users(&identity.issuer))
+        {
+            let name = request.name.as_str();
+            let message = format!("{name} has single sign-on, and would get a new user at the next login");
+            let remedy = format!(
+                ": `dfsctl user disable {name}` locks the user out. If the provider no longer admits the user, run `dfsctl user \
+                 unlink {name}` first"
+            );
+            let error =
+                DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("user_would_return");
+            return Err(error.with_remedy(remedy, [Step::new("manual", &[])]));
+        }
         // This can go through all buckets, so it does not run on a thread that other tasks wait for.
         let looking = tokio::task::spawn_blocking(move || query::first_bucket_of(&view, id));
         let owned = looking

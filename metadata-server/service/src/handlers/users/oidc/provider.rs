@@ -56,6 +56,12 @@ impl Providers {
         self.0.iter().any(|provider| provider.settings.groups.values().any(|ours| ours == group))
     }
 
+    /// Whether a login at this issuer can create a user.
+    pub(crate) fn creates_users(&self, issuer: &str) -> bool {
+        let mut all = self.0.iter().map(|provider| &provider.settings);
+        all.any(|settings| settings.issuer_id() == issuer && !settings.new_user_groups.is_empty())
+    }
+
     /// A provider for logins. An empty name stands for the only one.
     pub(super) fn named(&self, name: &str) -> Result<&Arc<Provider>, DfsError> {
         let all: Vec<_> = self.0.iter().filter(|provider| !provider.settings.client_id.is_empty()).collect();
