@@ -1,12 +1,11 @@
 //! The names of conflict copies, which `dfsctl sync` and the mount make when two writers have changed one file.
 
 use chrono::{DateTime, SecondsFormat};
+pub use dfs_types::derived_names::CONFLICT_MARK;
+use dfs_types::derived_names::MAX_NAME_BYTES;
 use dfs_types::ids::hex;
 use dfs_types::{Clock as _, Entropy as _, OsEntropy, SystemClock};
 
-/// The name of each conflict copy has this.
-pub const CONFLICT_MARK: &str = ".conflict-";
-const MAX_NAME_BYTES: usize = 255;
 const MAX_EXTENSION_BYTES: usize = 32;
 
 /// `a/report.conflict-20261226T143005Z-9f3c.pdf`. The extension stays last, so that programs still open the file, and the

@@ -14,6 +14,13 @@ pub const SYMLINK: u32 = 0o120_000;
 const FILE_TYPE: u32 = 0o170_000;
 const NANOS: i128 = 1_000_000_000;
 
+impl crate::v1::Edit {
+    /// The mark of a write that inherits only the tags by which a policy hides the file that it derives from.
+    pub fn protected() -> Self {
+        Self { only_protection: true, ..Self::default() }
+    }
+}
+
 /// Whether this entry of the metadata still holds when the content changes. Names with one colon are stored headers, or the
 /// gateway's notes on parts, checksums and keys. Other tools keep a hash of the content.
 pub fn outlives_content(name: &str) -> bool {

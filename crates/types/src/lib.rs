@@ -10,6 +10,7 @@ pub mod cache;
 pub mod clear_list;
 pub mod compression;
 mod deprecated_limits;
+pub mod derived_names;
 pub mod doors;
 pub mod erasure;
 pub mod error;

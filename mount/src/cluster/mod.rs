@@ -241,7 +241,7 @@ fn object_of(info: v1::FileInfo) -> Object {
 fn edit_of(mark: EditMark) -> v1::Edit {
     let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
     let seed = mark.seed.map(Vec::from).unwrap_or_default().into();
-    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed }
+    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, only_protection: false }
 }
 
 fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {

@@ -155,7 +155,7 @@ pub(super) fn if_more_tags(proposal: &Proposal<'_>, c: &v1::SetTags) -> AddsData
 }
 
 pub(super) fn if_longer_root(proposal: &Proposal<'_>, c: &v1::SetAttributes) -> AddsData {
-    let Some(v1::ResealedRoot { of: Some(of), sealed_root }) = &c.root else { return Ok(false) };
+    let Some(v1::ResealedRoot { of: Some(of), sealed_root, .. }) = &c.root else { return Ok(false) };
     let Some(head) = head(proposal.kv, BucketId::from_slice(&of.bucket_id)?, &of.key)? else {
         return Ok(false);
     };

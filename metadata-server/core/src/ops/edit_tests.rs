@@ -21,7 +21,11 @@ fn opened(world: &World, bucket: &[u8], key: &str) -> Option<v1::OpenedVersion> 
 }
 
 fn resealed(world: &World, bucket: &[u8], key: &str, byte: u8) -> Option<v1::ResealedRoot> {
-    Some(v1::ResealedRoot { of: opened(world, bucket, key), sealed_root: vec![byte; 50].into() })
+    Some(v1::ResealedRoot {
+        of: opened(world, bucket, key),
+        sealed_root: vec![byte; 50].into(),
+        sealed_tags: None,
+    })
 }
 
 fn chmod(case: &Case, key: &str, byte: u8) -> Kind {

@@ -73,6 +73,7 @@ impl Session {
         Ok(v1::ResealedRoot {
             of: Some(query::system::opened_version(view, bucket, &found.file.key)?),
             sealed_root: seal_root(&key, &bound, &root, self.parts().keyring.entropy())?.into(),
+            sealed_tags: None,
         })
     }
 }
