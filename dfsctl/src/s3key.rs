@@ -40,7 +40,7 @@ enum S3KeyCommand {
         /// Name no CA, for a gateway with a publicly trusted certificate
         #[arg(long, conflicts_with = "ca")]
         no_ca: bool,
-        /// Only for keys that begin with this, such as app/, and for no setting of a bucket
+        /// Only for this folder, such as app/, and for no setting of a bucket
         #[arg(long, value_name = "PREFIX", value_parser = parse_prefix)]
         prefix: Option<String>,
         /// Only for what both the user and the policy in this file allow
@@ -91,12 +91,6 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
             if endpoint.is_none() {
                 context.output.warning(format!(
                     "no gateway is known, so tools would go to AWS: set {ENDPOINT} too, or pass --endpoint"
-                ));
-            }
-            if !key.key_prefix.is_empty() && !key.key_prefix.ends_with('/') {
-                context.output.warning(format!(
-                    "the prefix has no slash at its end, so it also covers {}-other/",
-                    key.key_prefix
                 ));
             }
             let environment = Environment {
@@ -153,10 +147,11 @@ pub(crate) async fn run(args: S3KeyArgs, context: &Context) -> Result<(), CliErr
 
 /// Policies write `app/*`, and paths `/app/`. Both mean `app/`.
 fn parse_prefix(text: &str) -> Result<String, &'static str> {
-    match text.trim_start_matches('/').trim_end_matches('*') {
-        "" => Err("leave --prefix out for a key that reaches all files"),
+    let folder = text.strip_suffix('*').filter(|rest| rest.ends_with('/')).unwrap_or(text);
+    match folder.trim_start_matches('/') {
+        "" | "*" => Err("leave --prefix out for a key that reaches all files"),
         prefix if prefix.contains('*') || prefix.contains("://") => {
-            Err("write the beginning of the keys, such as app/, and name the bucket with --bucket")
+            Err("write a folder, such as app/, and name the bucket with --bucket. A pattern needs --policy")
         }
         prefix => Ok(prefix.to_owned()),
     }
@@ -231,6 +226,6 @@ mod tests {
     #[test]
     fn a_prefix_is_read_as_in_a_policy() {
         assert_eq!(parse_prefix("/app/*").as_deref(), Ok("app/"));
-        assert!(["", "*", "a*/b", "dfs://b/app/"].iter().all(|text| parse_prefix(text).is_err()));
+        assert!(["", "*", "a*", "a*/b", "dfs://b/app/"].iter().all(|text| parse_prefix(text).is_err()));
     }
 }

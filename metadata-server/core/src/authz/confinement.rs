@@ -1,13 +1,28 @@
 //! Two bounds that no role, permission or policy lifts: an open import reserves the files of its bucket for one credential,
-//! and a credential with a key prefix reaches nothing outside of it.
+//! and a credential with a key prefix reaches nothing outside of that folder.
 
 use dfs_types::{DfsError, Step};
 
 use super::{AccessRequest, S3Action, Target, Viewer, denied};
+use crate::kv::KvRead;
+use crate::rows::RowError;
+use crate::rules::features::{self, RELEASE_0_13};
 
 /// Why a request is refused that is otherwise allowed.
-pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
-    by_import(viewer, request).or_else(|| by_prefix(viewer, request))
+pub(super) fn refusal(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    request: AccessRequest<'_>,
+) -> Result<Option<DfsError>, RowError> {
+    let prefix = viewer.restriction.as_ref().map_or("", |only| only.key_prefix.as_str());
+    // `app` is the folder `app/`. Apply sees no ticket, and must take it as plain text below level 13.
+    let lacks_slash = !prefix.is_empty()
+        && !prefix.ends_with('/')
+        && (viewer.has_ticket() || features::level(kv)? >= RELEASE_0_13);
+    Ok(by_import(viewer, request).or_else(|| match lacks_slash {
+        true => by_prefix(&format!("{prefix}/"), request),
+        false => by_prefix(prefix, request),
+    }))
 }
 
 fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
@@ -26,8 +41,7 @@ fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
     })
 }
 
-fn by_prefix(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
-    let prefix = &viewer.restriction.as_ref()?.key_prefix;
+fn by_prefix(prefix: &str, request: AccessRequest<'_>) -> Option<DfsError> {
     let key = match request {
         // The row of a committed upload has no key any more, and only answers a repeated commit.
         AccessRequest::Target(target, _) if target.goes_on && target.key.is_empty() => return None,

@@ -255,7 +255,7 @@ impl<'a> Explainer<'a> {
             return Ok(Vec::new());
         }
         all.extend((!gives(viewer.most(self.bucket))).then(|| Ground::of(AccessSource::Role)));
-        let confined = confinement::refusal(viewer, AccessRequest::Target(*target, called));
+        let confined = confinement::refusal(self.kv, viewer, AccessRequest::Target(*target, called))?;
         all.extend(confined.map(|_| Ground::of(AccessSource::Import)));
         Ok(all)
     }

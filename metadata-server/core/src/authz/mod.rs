@@ -31,6 +31,7 @@ pub(crate) mod past_access;
 mod permissions;
 pub mod policies;
 mod proof;
+pub mod realms;
 pub mod rights;
 mod rules;
 mod s3_action;
@@ -133,7 +134,7 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
     };
     if decision.is_allowed()
         && let Some(error) =
-            confinement::refusal(viewer, request).or_else(|| session_policy::refusal(viewer, request))
+            confinement::refusal(kv, viewer, request)?.or_else(|| session_policy::refusal(viewer, request))
     {
         return Ok(Decision::Deny(error));
     }

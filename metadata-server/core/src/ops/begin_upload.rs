@@ -6,14 +6,14 @@ use dfs_types::limits::MAX_VERSION_BYTES;
 use dfs_types::{DfsError, ErrorCode, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
-use crate::authz::{S3Action, Target};
+use crate::authz::{S3Action, Target, realms};
 use crate::rights::Operation;
 use crate::rows::manifests::Manifests;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::parts::{Multiparts, listed_as};
 use crate::rows::principals::Principals;
 use crate::rows::uploads::{Uploads, UploadsByActivity};
-use crate::rules::features::{RELEASE_0_2, RELEASE_0_4, RELEASE_0_11};
+use crate::rules::features::{RELEASE_0_2, RELEASE_0_4, RELEASE_0_11, RELEASE_0_13};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets, locks, tags, upload_links, uploads, usage, versions};
 
@@ -119,11 +119,13 @@ fn check_whole(ctx: &Ctx<'_>, c: &v1::BeginUpload) -> Result<(), Fault> {
 
 /// The realm decides with whom chunks are shared, so it must be the right one for its kind.
 fn check_realm(ctx: &Ctx<'_>, c: &v1::BeginUpload, bucket: &v1::BucketRow) -> Result<(), Fault> {
+    let is_of_credential = |id| c.realm_id[..] == realms::of_credential(id).0[..];
     let right = match c.realm() {
         v1::RealmKind::None => c.realm_id == c.upload_id,
         v1::RealmKind::Shared => {
             ctx.get::<ClusterMeta>(&Field)?.is_some_and(|cluster| cluster.shared_realm_id == c.realm_id)
         }
+        _ if ctx.credential().is_some_and(is_of_credential) => ctx.feature_level()? >= RELEASE_0_13,
         _ => {
             let owner = dfs_types::PrincipalId::from_slice(&bucket.owner)?;
             [ctx.caller, owner].iter().try_fold(false, |found, id| {

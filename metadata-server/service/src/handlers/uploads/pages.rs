@@ -139,6 +139,7 @@ impl Session {
         chunks: &[v1::PageChunk],
     ) -> Result<v1::AppendPage, DfsError> {
         let id = target.row.id;
+        self.must_have_begun(id, &target.row)?;
         let chunks = self.check_page(id, &target.row, &target.view, first_index, chunks)?;
         let key = self.keys_of(target)?.key;
         let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());

@@ -80,7 +80,8 @@ impl Session {
             let table = Arc::new(NodeTable::load(self.replicas(), view)?);
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
-            let stored = self.stored_already(&table, view, realm, &policy, &request.sealed).await?;
+            let probed = if self.may_deduplicate(row)? { &request.sealed[..] } else { &[] };
+            let stored = self.stored_already(&table, view, realm, &policy, probed).await?;
             self.exclude_stalled(&table, &policy, &mut exclude);
             let striping = match direct_code(row) {
                 Some(code) => {

@@ -2,6 +2,8 @@
 
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, PrincipalId, RealmId, Secret, UploadId};
+use metadata_core::authz::Target;
+use metadata_core::authz::realms::{DedupScope, may_probe};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
@@ -16,15 +18,21 @@ pub(super) struct NewRealm {
 }
 
 impl Session {
-    /// The realm of a new upload in this bucket.
+    /// The realm of a new upload to this key.
     pub(super) fn realm_for(
         &self,
         kv: &dyn KvRead,
         bucket: &v1::BucketRow,
+        key: &str,
         upload: UploadId,
     ) -> Result<NewRealm, DfsError> {
-        // Deduplication would tell the visitor of an upload link which content is stored already.
-        let kind = if self.viewer()?.has_link() { v1::RealmKind::None } else { bucket.realm() };
+        let kind = match DedupScope::of(kv, self.viewer()?, Target::file(bucket, key))? {
+            DedupScope::Bucket => bucket.realm(),
+            DedupScope::Credential(id) if bucket.realm() != v1::RealmKind::None => {
+                return Ok(NewRealm { id, kind: v1::RealmKind::Private, wrapped_secret: Vec::new() });
+            }
+            DedupScope::Credential(_) | DedupScope::Upload => v1::RealmKind::None,
+        };
         let (id, kind, wrapped_secret) = match kind {
             v1::RealmKind::Unspecified | v1::RealmKind::Private => {
                 let own = RealmId::from_slice(&self.principal()?.realm_id)?;
@@ -45,13 +53,25 @@ impl Session {
 
     /// Refuses content for the upload of somebody else. Those who manage the bucket see the multipart uploads of others too. But
     /// the chunks are in the realm of the user who began the upload. Somebody who added content there could find out what that user
-    /// has stored anywhere.
+    /// has stored anywhere. So could a narrowed key in an upload of a wider one. S3 lets any key of the user send parts, and
+    /// there the gateway alone sees the realm.
     pub(super) fn must_have_begun(&self, id: UploadId, row: &v1::UploadRow) -> Result<(), DfsError> {
-        if self.viewer()?.acts_as(&row.owner) {
+        let viewer = self.viewer()?;
+        let who = if !viewer.acts_as(&row.owner) {
+            "user who"
+        } else if !viewer.has_ticket() && !self.may_deduplicate(row)? {
+            "key that"
+        } else {
             return Ok(());
-        }
-        let message = format!("only the user who began upload {id} can add content to it");
+        };
+        let message = format!("only the {who} began upload {id} can add content to it");
         Err(DfsError::new(ErrorCode::UploadNotFound, message))
+    }
+
+    /// Whether the caller may be told that the realm of this upload has a chunk already.
+    pub(super) fn may_deduplicate(&self, row: &v1::UploadRow) -> Result<bool, DfsError> {
+        Ok(row.realm() == v1::RealmKind::None
+            || may_probe(self.viewer()?, RealmId::from_slice(&row.realm_id)?))
     }
 
     /// The realm of a part. It is that of the whole, because its chunks become chunks of the whole. If each upload has a
@@ -84,15 +104,20 @@ impl Session {
         match row.realm() {
             v1::RealmKind::Unspecified | v1::RealmKind::Private => {
                 // An administrator may continue the upload of another user. The realm is that of the owner.
-                let owner = query::principal(kv, owner_of_realm(kv, row)?)?
-                    .filter(|owner| owner.realm_id == row.realm_id)
-                    .ok_or_else(|| {
-                        DfsError::new(
-                            ErrorCode::FailedPrecondition,
-                            "the owner's realm was changed; begin a new upload",
-                        )
-                    })?;
-                keyring.realm_secret(&RealmId::from_slice(&owner.realm_id)?, &owner.wrapped_realm_secret)
+                let owner = query::principal(kv, owner_of_realm(kv, row)?)?.ok_or_else(|| {
+                    DfsError::new(
+                        ErrorCode::FailedPrecondition,
+                        "the upload's owner is gone; begin a new upload",
+                    )
+                })?;
+                let secret = keyring
+                    .realm_secret(&RealmId::from_slice(&owner.realm_id)?, &owner.wrapped_realm_secret)?;
+                if owner.realm_id == row.realm_id {
+                    return Ok(secret);
+                }
+                // The realm of one of the owner's credentials.
+                let mut hasher = blake3::Hasher::new_derive_key("dfs realm secret of a credential v1");
+                Ok(Secret::new(hasher.update(secret.expose()).update(&row.realm_id).finalize().into()))
             }
             v1::RealmKind::Shared => {
                 let cluster = cluster_row(kv)?;

@@ -189,7 +189,7 @@ impl Session {
                 )
             }
             None => (
-                self.realm_for(&view, &bucket, upload)?,
+                self.realm_for(&view, &bucket, path.key.as_str(), upload)?,
                 policy::complete(request.policy.as_ref(), &bucket.policy.unwrap_or(policy::DEFAULT))?,
                 request.policy.is_some_and(|policy| policy.target != 0),
             ),
