@@ -234,7 +234,7 @@ fn parse_listen(text: &str) -> Result<IpAddr, AddrParseError> {
 }
 
 /// An unknown word must not turn TLS off.
-fn parse_switch(text: &str) -> Result<bool, &'static str> {
+pub(super) fn parse_switch(text: &str) -> Result<bool, &'static str> {
     match text.trim().to_ascii_lowercase().as_str() {
         "1" | "true" | "yes" | "on" => Ok(true),
         "" | "0" | "false" | "no" | "off" => Ok(false),

@@ -96,6 +96,11 @@ pub struct ServeArgs {
     kit: Option<PathBuf>,
     #[command(flatten)]
     endpoint: EndpointArgs,
+    /// Accept a new root password that is easy to guess. Whoever guesses it can read and delete all files
+    #[arg(long, env = "DFS_SERVE_ALLOW_WEAK_PASSWORD", value_name = "true|false", value_parser = endpoint::parse_switch)]
+    #[arg(action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true)]
+    #[arg(default_value = "false", default_missing_value = "true", hide_default_value = true)]
+    allow_weak_password: bool,
     /// Start nothing: exit with 0 if the running server is ready, else with 1
     #[arg(long, conflicts_with = "restore")]
     check: bool,
@@ -145,7 +150,10 @@ async fn serve(args: ServeArgs, context: &Context) -> Result<(), CliError> {
         restore: source,
         offer,
     };
-    let (pair, buckets) = (RootKey::from_variables(context.output)?, FirstBuckets::from_variables()?);
+    // A restore installs no pair.
+    let may_be_weak = args.allow_weak_password || options.restore.is_some();
+    let pair = RootKey::from_variables(&options.paths, may_be_weak, context.output)?;
+    let buckets = FirstBuckets::from_variables()?;
     minio_variables::check_unused(context.output)?;
     let mut instance = Instance::open(&options, context.output).await?;
 

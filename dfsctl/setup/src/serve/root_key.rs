@@ -3,7 +3,7 @@
 //! The metadata service compares and replaces the pair. Only the variables ever replace one: a start without them, or with a
 //! lost or outdated `s3.env`, leaves the pair that clients use. No start brings back a revoked pair.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use dfs_client::{ApiKeyOptions, Client, S3KeyOptions, v1};
 use dfs_types::ids::hex;
@@ -16,6 +16,7 @@ use zeroize::Zeroizing;
 use super::endpoint::Endpoint;
 use super::variables::{self, Lookup, ROOT_PAIRS};
 use crate::http_environment::without_http_lines;
+use crate::machine::disk_layout::FOLDER;
 use crate::{CliError, Output, private_file, text_file};
 
 const LABEL: &str = "root key";
@@ -27,14 +28,27 @@ pub(super) struct RootKey {
 }
 
 impl RootKey {
-    /// None if no variable is set.
-    pub(super) fn from_variables(output: Output) -> Result<Option<Self>, CliError> {
+    /// None if no variable is set. A pair that is easy to guess is refused unless it `may_be_weak`, or one of the `disks` has it
+    /// already: a refusal would then only take the server down.
+    pub(super) fn from_variables(
+        disks: &[PathBuf],
+        may_be_weak: bool,
+        output: Output,
+    ) -> Result<Option<Self>, CliError> {
         let Some((pair, variable)) = Self::read(&|name| std::env::var_os(name))? else { return Ok(None) };
         if pair.secret_key.chars().count() < MIN_PASSWORD_CHARS || *pair.secret_key == pair.access_key {
-            output.warning(format!(
+            let text = format!(
                 "{variable} is easy to guess, and opens all files: use at least {MIN_PASSWORD_CHARS} characters that \
                  differ from the user name"
-            ));
+            );
+            let has_pair =
+                |disk: &PathBuf| Self::saved_in(&disk.join(FOLDER).join("s3.env")).as_ref() == Some(&pair);
+            if !may_be_weak && !disks.iter().any(has_pair) {
+                return Err(CliError::usage(text).with_hint(
+                    "for a test, add --allow-weak-password, or set DFS_SERVE_ALLOW_WEAK_PASSWORD=true",
+                ));
+            }
+            output.warning(text);
         }
         Ok(Some(pair))
     }
