@@ -1,18 +1,19 @@
 //! `dfsctl cp`.
 
 use dfs_client::v1::{Arrival, RestorePoint};
-use dfs_client::{Client, Condition, DfsError, ErrorCode, FileRef, Progress};
+use dfs_client::{Client, Condition, CopyOptions, DfsError, ErrorCode, FileRef, Progress};
 use futures::TryStreamExt;
 use serde_json::json;
 
 use super::address::Address;
 use super::as_of::{Extent, SourceFiles, SourceVersion};
 use super::batch::{Failure, PrintReport as _, run_calls};
+use super::interrupted;
 use super::listing::{Deleted, files_under};
 use super::mv::target;
+use super::new_readers::{self, Consent};
 use super::not_found::{explained, is_directory, nothing_under};
 use super::refusal::naming;
-use super::{interrupted, new_readers};
 use crate::moment::Moment;
 use crate::progress::Bar;
 use crate::{CliError, Context, format};
@@ -24,7 +25,8 @@ Examples:
   dfsctl cp -r --as-of 2h dfs://docs/2026 dfs://docs/2026-before       a clone of the folder as it was two hours ago
   dfsctl cp --version 65536 dfs://docs/final.txt dfs://docs/final.txt     an old version is the current one again
 
-With --as-of, a file whose version of that time is gone, or may be, is named, and the exit code is not 0.";
+With --as-of, a file whose version of that time is gone, or may be, is named, and the exit code is not 0.
+With --version or --as-of, users and links that gain access are named. Then cp asks on a terminal, and otherwise needs --allow-shared.";
 
 /// Copy files inside the cluster. No content is sent: the copy refers to the same chunks
 #[derive(clap::Args, Debug)]
@@ -49,6 +51,9 @@ pub(crate) struct CpArgs {
     /// Copy the files as they were then: an age such as 2h, a date such as 2026-12-26, or RFC 3339
     #[arg(long, value_name = "MOMENT", value_parser = Moment::parse_with_unit, conflicts_with = "version")]
     as_of: Option<Moment>,
+    /// Copy an earlier version even if others gain access
+    #[arg(long)]
+    allow_shared: bool,
 }
 
 pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError> {
@@ -76,14 +81,15 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
             if let (Some(Moment::Ago { .. }), Some(unix_ms)) = (args.as_of, as_of) {
                 again += &format!(", but with --as-of {},", format::exact_time(unix_ms));
             }
+            let mut own = CopyOptions::default();
             if as_of.is_some() {
                 let copies = files
                     .versions
                     .iter()
                     .map(|file| (file.path.clone(), file.version, base.join(&file.name)));
-                name_new_readers(&client, copies, context).await?;
+                own = confirm_readers(&client, copies, args.allow_shared, context).await?;
             }
-            return copy_tree(&client, files, &base, condition, again, context).await;
+            return copy_tree(&client, files, &base, condition, &own, again, context).await;
         }
         target(&from, &base)
     } else if args.no_target_directory {
@@ -92,31 +98,41 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
         target(&from, &to)
     };
     let Some(unix_ms) = as_of else {
-        return copy(&client, &from, &to, args.version, condition, context).await;
+        return copy(&client, &from, &to, args.version, condition, args.allow_shared, context).await;
     };
     let mut found = files_then(&client, &from, Extent::File, unix_ms, context).await?;
     let Some(file) = found.versions.pop() else {
         let nothing = || nothing_then(&from, unix_ms, args.recursive);
         return Err(found.failed.pop().map_or_else(nothing, Failure::into_error));
     };
-    copy(&client, &Address::parse(&file.path)?, &to, Some(file.version), condition, context).await
+    copy(
+        &client,
+        &Address::parse(&file.path)?,
+        &to,
+        Some(file.version),
+        condition,
+        args.allow_shared,
+        context,
+    )
+    .await
 }
 
 /// A copy of an earlier version is a restore by hand, and its target may have been shared since.
-async fn name_new_readers(
+async fn confirm_readers(
     client: &Client,
     copies: impl IntoIterator<Item = (String, u64, Address)>,
+    is_allowed: bool,
     context: &Context,
-) -> Result<(), CliError> {
+) -> Result<CopyOptions, CliError> {
     let arrival = |(from, version, to): (String, u64, Address)| Arrival {
         from,
         from_version: Some(version),
         to: to.path(),
         renames: false,
     };
-    new_readers::confirm(client, copies.into_iter().map(arrival).collect(), "copy", false, context.output)
-        .await
-        .map(drop)
+    let arrivals = copies.into_iter().map(arrival).collect();
+    let consent = new_readers::confirm(client, arrivals, "copy", is_allowed, context.output).await?;
+    Ok(CopyOptions { allow_shared: consent == Consent::Given, ..CopyOptions::default() })
 }
 
 async fn files_now(client: &Client, from: &Address) -> Result<SourceFiles, CliError> {
@@ -159,6 +175,7 @@ async fn copy_tree(
     mut files: SourceFiles,
     base: &Address,
     condition: Condition,
+    own: &CopyOptions,
     again: String,
     context: &Context,
 ) -> Result<(), CliError> {
@@ -171,7 +188,7 @@ async fn copy_tree(
     let bar = Bar::follow(context.output, &progress, Some(all as u64));
     let mut report = run_calls(files.versions, async |file: SourceVersion| {
         let (source, target) = (FileRef::from(&file.path).at_version(file.version), base.join(&file.name));
-        let copied = client.copy(source, &target.path(), condition).await;
+        let copied = client.copy_with(source, &target.path(), condition, own).await;
         let info = copied.map_err(|error| {
             Failure::new(file.path, naming(format_args!("copying to {target}"), error.into()))
         })?;
@@ -190,14 +207,15 @@ async fn copy(
     to: &Address,
     version: Option<u64>,
     condition: Condition,
+    allow_shared: bool,
     context: &Context,
 ) -> Result<(), CliError> {
-    let mut file = FileRef::from(&from.file()?);
+    let (mut file, mut own) = (FileRef::from(&from.file()?), CopyOptions::default());
     if let Some(version) = version {
         file = file.at_version(version);
-        name_new_readers(client, [(from.path(), version, to.clone())], context).await?;
+        own = confirm_readers(client, [(from.path(), version, to.clone())], allow_shared, context).await?;
     }
-    let copied = client.copy(file, &to.file()?.to_string(), condition).await;
+    let copied = client.copy_with(file, &to.file()?.to_string(), condition, &own).await;
     let info = explained(client, from, copied, "use -r to copy all of it")
         .await
         .map_err(|error| naming(format_args!("copying {from} to {to}"), error))?;

@@ -30,7 +30,7 @@ const DIRECTORIES: &str = "use -r to move all of it";
 /// Rename a file. It keeps its history. Into another bucket it is copied without its history, then deleted
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file, except for shared subdirectories whose new names are free.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nmv names the users and links that gain access under the new name, and on a terminal asks first. Without a terminal it goes on, unless a grant is left on a new name that no directory has."
+    after_help = "Examples:\n  dfsctl mv dfs://docs/draft.txt dfs://docs/final.txt\n  dfsctl mv dfs://docs/a.txt dfs://docs/2026/        keeps its name\n  dfsctl mv -r dfs://docs/drafts dfs://docs/2026     a directory\n\nIf a directory stays in its bucket and the new name is free, the cluster renames it: up to 1,024 files in one step, and more in pages, also if mv is interrupted. Otherwise it moves file by file, except for shared subdirectories whose new names are free.\n\nIf the new name is taken, the content becomes a new version there. In a bucket with versioning it always does, and older versions stay under the old name. The same holds where a bucket policy protects them.\n\nThe share links of all users to what is moved end, and are named, unless you give --keep-links. The grants of a directory move along, unless it moves file by file: then they end.\n\nmv names the users and links that gain access under the new name, and then asks on a terminal. Without a terminal it needs --allow-shared."
 )]
 pub(crate) struct MvArgs {
     /// dfs://BUCKET/KEY
@@ -46,7 +46,7 @@ pub(crate) struct MvArgs {
     /// Fail if the new name is taken
     #[arg(long, short)]
     no_clobber: bool,
-    /// Do not ask if others gain access, and move a directory although grants are left on its new name
+    /// Move even if others gain access, or grants are left on the new name of a directory
     #[arg(long)]
     allow_shared: bool,
     /// Share links follow, and work on. Not into another bucket, and not those made before the upgrade to 1.0
@@ -126,7 +126,7 @@ async fn confirm_readers(
     context: &Context,
 ) -> Result<Consent, CliError> {
     let arrival = v1::Arrival { from, from_version: None, to, renames };
-    new_readers::confirm(client, vec![arrival], "move", !args.allow_shared, context.output).await
+    new_readers::confirm(client, vec![arrival], "move", args.allow_shared, context.output).await
 }
 
 /// Returns the new version.
@@ -176,7 +176,7 @@ async fn move_tree(
     }
     let folders = (from.folder(), base.folder());
     let consent = confirm_readers(client, folders, from.bucket == base.bucket, args, context).await?;
-    if consent == Consent::NotAsked && !args.allow_shared {
+    if consent == Consent::NotAsked {
         vacant_shares::refuse_grants(client, &listed, &base, context.output).await?;
     }
     // From now on the target is a directory, so the same command would move the rest into it.
@@ -278,9 +278,11 @@ async fn rename_folders(
     args: &MvArgs,
     context: &Context,
 ) -> Result<Report, CliError> {
+    // A link that has followed the first files counts as a new reader of the rest.
     let finishing = format!(
-        "dfsctl mv -r -T -n{} {} {}",
+        "dfsctl mv -r -T -n{}{} {} {}",
         if args.keep_links { " --keep-links" } else { "" },
+        if args.keep_links || args.allow_shared { " --allow-shared" } else { "" },
         interrupted::quoted(&from.to_string()),
         interrupted::quoted(&to.to_string())
     );

@@ -1,10 +1,10 @@
-//! Names those who gain access by a move or a restore, before it begins. On a terminal it then asks, because what somebody has
-//! read cannot be taken back. A script goes on.
+//! Names those who gain access by a move or a restore, before it begins. What somebody has read cannot be taken back, so it
+//! needs consent: an answer on a terminal, or the flag.
 
 use std::io::IsTerminal as _;
 
 use dfs_client::v1::{self, ReaderKind};
-use dfs_client::{Client, ErrorCode, NewReaders};
+use dfs_client::{Client, DfsError, ErrorCode, NewReaders};
 
 use crate::{CliError, Output, format, password};
 
@@ -12,17 +12,18 @@ const FLAG: &str = "--allow-shared";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Consent {
-    /// The user has answered yes.
+    /// By the flag, or by the answer yes.
     Given,
+    /// Nobody gains access.
     NotAsked,
 }
 
-/// `doing` is "move", "restore" or "copy". Fails if the user declines.
+/// `doing` is "move", "restore" or "copy". Fails if somebody gains access without consent.
 pub(super) async fn confirm(
     client: &Client,
     arrivals: Vec<v1::Arrival>,
     doing: &str,
-    may_ask: bool,
+    is_allowed: bool,
     output: Output,
 ) -> Result<Consent, CliError> {
     let lines = match client.new_readers(arrivals).await {
@@ -39,17 +40,25 @@ pub(super) async fn confirm(
             return Err(error.context(format_args!("finding who gains access by this {doing}")).into());
         }
     };
-    if lines.is_empty() || !may_ask || !std::io::stdin().is_terminal() {
+    if is_allowed {
         lines.iter().for_each(|line| output.warning(line));
+        return Ok(Consent::Given);
+    }
+    if lines.is_empty() {
         return Ok(Consent::NotAsked);
     }
-    // In the question, because --quiet hides warnings.
+    // The question and the error name them, because --quiet hides warnings.
+    let refusal = "nothing was changed, because the files would be shared";
+    let hint = format!("end those shares first. If the files are to be shared, add {FLAG}");
+    if !std::io::stdin().is_terminal() {
+        let error = DfsError::new(ErrorCode::FailedPrecondition, format!("{refusal}: {}", lines.join("; ")));
+        return Err(CliError::from(error.with_reason("new_readers")).with_hint(hint));
+    }
     let named: String = lines.iter().map(|line| format!("{}\n", format::printable(line))).collect();
     let question = format!("{named}Go on with the {doing}, and share the files? [y/N]");
     match password::ask(&question, &format!("{FLAG} does not ask")).await?.to_lowercase().as_str() {
         "y" | "yes" => Ok(Consent::Given),
-        _ => Err(CliError::failed("nothing was changed, because the files would be shared")
-            .with_hint(format!("end those shares first. If the files are to be shared, add {FLAG}"))),
+        _ => Err(CliError::failed(refusal).with_hint(hint)),
     }
 }
 

@@ -17,7 +17,7 @@ use serde::Serialize;
 use super::address::Address;
 use super::batch::{Failure, PrintReport as _, Report, files, run_calls};
 use super::folder_links::LinkReport;
-use super::new_readers;
+use super::new_readers::{self, Consent};
 use super::not_found::explained;
 use crate::ipfs::stopped::StoppedCids;
 use crate::moment::Moment;
@@ -36,7 +36,7 @@ A bucket has older versions for its trash retention (`dfsctl bucket set --trash-
 they are deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
 A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.
 Without versioning, so is a file that had another name then and would be deleted or replaced.
-Users and links that gain access to old content are named, and on a terminal restore asks first.";
+Users and links that gain access to old content are named. Then restore asks on a terminal, and otherwise needs --allow-shared.";
 
 /// Bring back deleted or overwritten files
 #[derive(clap::Args, Debug)]
@@ -60,7 +60,7 @@ pub(crate) struct RestoreArgs {
     /// Where the version of that time is gone or in doubt, take the newest one from before, with a warning
     #[arg(long)]
     allow_gaps: bool,
-    /// Do not ask if others gain access
+    /// Restore even if others gain access
     #[arg(long)]
     allow_shared: bool,
     /// Show what would be restored, and change nothing
@@ -156,15 +156,17 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
     drop(bar);
     let restored = report.files.iter().filter(|file| file.action == Action::Restored);
     let arrivals = restored.map(copy_of).map(new_readers::of_copy).collect();
-    new_readers::confirm(&client, arrivals, "restore", !args.allow_shared && !args.dry_run, context.output)
-        .await?;
+    let is_allowed = args.allow_shared || args.dry_run;
+    let consent = new_readers::confirm(&client, arrivals, "restore", is_allowed, context.output).await?;
     let changing =
         report.files.iter().filter(|file| matches!(file.action, Action::Restored | Action::Deleted));
     let sources = changing.map(copy_of).map(|copy| (copy.to, copy.from_version));
     let stopped = StoppedCids::find(&client, &named, &sources.collect()).await;
     let bar = Bar::follow(context.output, &progress, total);
     let to_copy: Vec<RestoredFile> = report.files.extract_if(.., |file| needs_copy(file)).collect();
-    let versions = copy_all(&client, to_copy.iter().map(copy_of).collect(), &progress).await;
+    let allow_shared = consent == Consent::Given;
+    let copies = to_copy.iter().map(|file| BatchedCopy { allow_shared, ..copy_of(file) });
+    let versions = copy_all(&client, copies.collect(), &progress).await;
     for (file, version) in to_copy.into_iter().zip(versions) {
         match version {
             Ok(version) => report.files.push(RestoredFile { version: Some(version), ..file }),

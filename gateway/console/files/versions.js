@@ -41,7 +41,8 @@ function actions(file, current, mayRestore) {
   const restore = async () => {
     const steps = transfer("copy", { from: path, version, to: path });
     if (!(await acceptsReaders(`Restore the version of ${saved}`, "Restore", [{ steps }]))) return;
-    const copied = call("Copy", { from: { path, version }, to: path, ifVersion: current?.version ?? "0" });
+    const ifVersion = current?.version ?? "0";
+    const copied = call("Copy", { from: { path, version }, to: path, ifVersion, allowShared: true });
     await report(copied, "Version restored");
   };
   const isOlder = version !== current?.version;

@@ -197,7 +197,12 @@ async fn receive(
 /// Copies a version that is kept onto its own file. No content moves.
 async fn restore(State(web): State<Web>, request: Request) -> Answer {
     let (head, _) = request.into_parts();
-    let [version] = query(&head, ["restore"])?;
+    let [version, consent] = query(&head, ["restore", "allow_shared"])?;
+    let allow_shared = match consent.as_deref() {
+        None | Some("false") => false,
+        Some("" | "true") => true,
+        Some(_) => return Err(Fault::malformed("allow_shared is true or false").into()),
+    };
     let version =
         version.ok_or_else(|| Fault::malformed("restore=VERSION is needed; content comes with PUT"))?;
     let path = path(&head)?;
@@ -206,7 +211,8 @@ async fn restore(State(web): State<Web>, request: Request) -> Answer {
     // If somebody writes over the copy at once, the cluster answers only its version. So the rest comes from here.
     let old = client.stat(file.clone()).await?;
     let if_to_version = conditions::for_write(&client, &path, &head.headers).await?;
-    let copy = client.copy(file, &path, Condition { if_to_version, ..Default::default() }).await?;
+    let own = dfs_client::CopyOptions { allow_shared, ..Default::default() };
+    let copy = client.copy_with(file, &path, Condition { if_to_version, ..Default::default() }, &own).await?;
     let etag = old.etag.unwrap_or_else(|| etag::of(&copy));
     Ok(created(
         path,

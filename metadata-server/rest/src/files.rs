@@ -280,6 +280,7 @@ pub async fn create_file(
             let request = v1::CopyRequest {
                 mutation,
                 from: by_id(source.file_id.parse()?, source.version),
+                allow_shared: source.allow_shared.unwrap_or_default(),
                 to: path.to_string(),
                 if_version,
                 ..Default::default()

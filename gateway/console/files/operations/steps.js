@@ -34,7 +34,7 @@ export async function perform(step, before, save) {
     case "rename":
       return noted(await call("Rename", { from, to, ifVersion: version, ifToVersion: over, keepLinks: true }));
     case "copy":
-      return (await call("Copy", { from: { path: from, version }, to, ifVersion: over })).version;
+      return (await call("Copy", { from: { path: from, version }, to, ifVersion: over, allowShared: true })).version;
     case "delete":
       return noted(await call("Delete", { file: { path: from }, ifVersion: version }));
     case "purge":

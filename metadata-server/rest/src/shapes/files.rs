@@ -60,6 +60,8 @@ pub struct Source {
     pub file_id: String,
     /// Absent: the current one.
     pub version: Option<u64>,
+    /// Restores an earlier version under its own name even if it gets readers who have not had it.
+    pub allow_shared: Option<bool>,
 }
 
 /// A new name.

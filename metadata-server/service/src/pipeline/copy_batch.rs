@@ -16,11 +16,21 @@ type CopyResult = Result<v1::CommandResult, DfsError>;
 impl Session {
     pub(crate) async fn copy_batch(
         &self,
-        batch: v1::CopyBatchRequest,
+        mut batch: v1::CopyBatchRequest,
     ) -> Result<v1::CopyBatchResponse, DfsError> {
         if batch.copies.len() > v1::BatchedCopy::MAX_PER_BATCH {
             let message = format!("a batch has at most {} copies", v1::BatchedCopy::MAX_PER_BATCH);
             return Err(DfsError::new(ErrorCode::LimitExceeded, message));
+        }
+        // One search for new readers serves the whole batch. If it finds any, each copy makes its own, and gets its own error.
+        let is_unchecked = |copy: &v1::BatchedCopy| !copy.allow_shared && copy.from == copy.to;
+        let restored: Vec<_> = (batch.copies.iter().filter(|copy| is_unchecked(copy)))
+            .filter_map(|copy| Some((copy.to.clone(), copy.from_version?)))
+            .collect();
+        if restored.len() > 1 && self.refuse_new_readers(restored).await.is_ok() {
+            for copy in &mut batch.copies {
+                copy.allow_shared |= is_unchecked(copy);
+            }
         }
         let call = self.batch_call.as_deref().expect("invariant: `admit` keeps the call of a batch");
         let of_batch = batch.mutation.unwrap_or_default();

@@ -286,6 +286,12 @@ impl Session {
         }
         let ((found, row), view) = self.look_to_write(|view| self.find_content(view, &request.from)).await?;
         self.must_be_readable(&view, &found, &row).await?;
+        // A copy that expects its source to be current gets `version_mismatch`. S3 has no way to consent.
+        let restores =
+            !found.current && request.if_version != Some(found.version) && path_of(&found) == to.to_string();
+        if restores && !request.allow_shared && !self.viewer()?.has_ticket() {
+            self.refuse_new_readers(vec![(to.to_string(), found.version)]).await?;
+        }
         let target_id = BucketId::from_slice(&target.bucket_id)?;
         let file = self.new_file_id();
         // The key stays the same and is wrapped for the new file, so the pages need not change.

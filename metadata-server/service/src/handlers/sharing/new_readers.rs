@@ -1,10 +1,10 @@
-//! Tells a caller who would gain access to files by a move, a copy or a restore.
+//! Tells a caller who would gain access to files by a move, a copy or a restore, and refuses such a restore without consent.
 
 use std::sync::Arc;
 
 use dfs_proto::v1;
 use dfs_proto::v1::ReaderKind;
-use dfs_types::{CredentialId, DfsError, ErrorCode};
+use dfs_types::{CredentialId, DfsError, ErrorCode, Step};
 use metadata_core::authz::ALL_USERS;
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, Reader, ReadersCursor, Share};
@@ -46,6 +46,37 @@ impl Session {
                 next_cursor: sealed.transpose()?.unwrap_or_default(),
                 position: view.position().0,
             })
+        })
+        .await
+    }
+
+    /// A restore copies an earlier version onto its own name, and shares that are newer than the version then cover it.
+    ///
+    /// # Errors
+    /// `failed_precondition` if that gives a reader one of these versions, which are paths of one bucket with their numbers.
+    pub(crate) async fn refuse_new_readers(&self, restored: Vec<(String, u64)>) -> Result<(), DfsError> {
+        let arrival = |(path, version): (String, u64)| v1::Arrival {
+            from: path.clone(),
+            from_version: Some(version),
+            to: path,
+            renames: false,
+        };
+        let (view, arrivals): (_, Vec<_>) = (self.view().await?, restored.into_iter().map(arrival).collect());
+        self.scan(move |session| {
+            let mut next = Some(ReadersCursor::default());
+            while let Some(cursor) = next {
+                let tags = Arc::clone(&session.operations.parts);
+                let page = query::new_readers(&view, session.viewer()?, tags, &arrivals, &cursor)?;
+                if !page.named.is_empty() || page.more > 0 {
+                    let message = "the restore would give an earlier version to readers who have not had it";
+                    let remedy = ": end the newer shares, or consent with `allow_shared`";
+                    let error =
+                        DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("new_readers");
+                    return Err(error.with_remedy(remedy, [Step::new("manual", &[])]));
+                }
+                next = page.next;
+            }
+            Ok(())
         })
         .await
     }
