@@ -171,6 +171,9 @@ const SHOWN: &[&str] = &[
     "below",
     "attached",
     "managed",
+    "policy_name",
+    "add_names",
+    "remove_names",
 ];
 
 /// The services that clients call at a metadata server. All their methods have one message as the request and one as the

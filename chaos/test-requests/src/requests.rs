@@ -199,6 +199,10 @@ cases! {
         mutation: mutation(), name: t.bucket.clone(), with: t.group.clone()
     };
     set_managed_user: SetManagedUserRequest, Admin, |t| { mutation: mutation(), user: t.user.clone() };
+    set_assignees: SetAssigneesRequest, Admin, |t| { mutation: mutation(), group: t.group.clone() };
+    preview_change: PreviewChangeRequest, Manage, |t| {
+        change: Some(v1::preview_change_request::Change::ShareBucket(share_bucket(t).1))
+    };
     explain_access: ExplainAccessRequest, Manage, |t| { path: format!("/{}/x", t.bucket) };
     set_password: SetPasswordRequest, Self_, |t| {
         mutation: mutation(), user: "ann".into(), password: "correct horse battery".into()

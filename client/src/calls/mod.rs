@@ -26,6 +26,7 @@ mod new_readers;
 mod notifications;
 mod oidc;
 mod parts;
+mod preview;
 mod published;
 mod quotas;
 mod recovery;

@@ -76,11 +76,34 @@ pub fn dry_run<'a>(
     applied: Position,
     command: v1::Command,
 ) -> Result<Overlay<'a>, DfsError> {
+    Ok(run_on_overlay(kv, applied, command)?.0)
+}
+
+/// The links and the Denies that this command would end, or why it would be refused. It may read the rows of all users.
+pub fn preview(
+    kv: &dyn KvRead,
+    applied: Position,
+    command: v1::Command,
+) -> Result<v1::ChangePreview, DfsError> {
+    let (after, result) = run_on_overlay(kv, applied, command)?;
+    Ok(v1::ChangePreview {
+        ended_shares: result.ended_shares.map(|ended| *ended),
+        ended_denies: crate::rules::ended_denies::between(kv, &after)?,
+        position: applied.0,
+    })
+}
+
+fn run_on_overlay(
+    kv: &dyn KvRead,
+    applied: Position,
+    command: v1::Command,
+) -> Result<(Overlay<'_>, v1::CommandResult), DfsError> {
     let command = v1::Command { request_id: Default::default(), ..command };
     let next = Position::new(applied.log_index() + 1, 0);
+    let (writes, result) = crate::ops::dry_run(kv, next.0, &command).map_err(refusal)?;
     let mut state = Overlay::new(kv);
-    state.absorb(crate::ops::dry_run(kv, next.0, &command).map_err(refusal)?);
-    Ok(state)
+    state.absorb(writes);
+    Ok((state, result))
 }
 
 fn refusal(fault: Fault) -> DfsError {

@@ -277,6 +277,7 @@ impl Run {
             request_fingerprint: Bytes::new(),
             asked: None,
             lease_id: Default::default(),
+            unchanged_since: 0,
             facts: None,
             kind: Some(kind),
         };

@@ -125,6 +125,10 @@ pub(super) fn if_joining(_: &Proposal<'_>, c: &v1::SetMembership) -> AddsData {
     Ok(c.member)
 }
 
+pub(super) fn if_any_joins(_: &Proposal<'_>, c: &v1::SetAssignees) -> AddsData {
+    Ok(!c.group_id.is_empty() && !c.added_ids.is_empty())
+}
+
 pub(super) fn if_linking(_: &Proposal<'_>, c: &v1::LinkIdentity) -> AddsData {
     Ok(!c.issuer.is_empty())
 }

@@ -13,7 +13,7 @@ use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
     ended_shares, features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases,
-    name_index, opened_versions, requests, shares, usage, wrapped_keys,
+    name_index, opened_versions, preconditions, requests, shares, usage, wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -70,11 +70,15 @@ pub(crate) fn apply_entry(kv: &dyn KvRead, log_index: u64, entry: &v1::Entry) ->
     Ok(Applied { writes, results, inconsistent })
 }
 
-/// What a command without a request id would write at this position.
-pub(crate) fn dry_run(kv: &dyn KvRead, position: u64, command: &v1::Command) -> Result<WriteSet, Fault> {
+/// What a command without a request id would write at this position, and its result.
+pub(crate) fn dry_run(
+    kv: &dyn KvRead,
+    position: u64,
+    command: &v1::Command,
+) -> Result<(WriteSet, v1::CommandResult), Fault> {
     match attempt(&Overlay::new(kv), position, command, &mut Vec::new())? {
         (_, v1::CommandResult { error: Some(error), .. }) => Err(DfsError::from(error).into()),
-        (writes, _) => Ok(writes),
+        done => Ok(done),
     }
 }
 
@@ -183,6 +187,7 @@ fn attempt(
         shares::settle(&mut ctx, kind)?;
         usage::settle(&mut ctx)?;
         name_index::settle(&mut ctx)?;
+        preconditions::settle(&mut ctx, kind, command.unchanged_since)?;
         feed::record(&mut ctx, tx, kind, &result)?;
         let ended_shares = ended_shares::take(&mut ctx);
         let ended_shares = folder_moves::keep_ended(&mut ctx, kind, ended_shares)?;

@@ -103,6 +103,7 @@ mod rewrap_keys;
 mod rotate_master_key;
 mod scrub_state;
 mod set_aside;
+mod set_assignees;
 mod set_attributes;
 mod set_backup_lease;
 mod set_bucket;
@@ -416,6 +417,9 @@ operations! {
     SetManagedUser => set_managed_user: never,
     ReplaceS3Key => replace_s3_key: never,
     SetDefaultRedundancy => set_default_redundancy: never,
+  }
+  level 13 {
+    SetAssignees => set_assignees: if_any_joins,
   }
 }
 

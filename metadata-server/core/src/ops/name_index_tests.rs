@@ -162,7 +162,7 @@ fn a_head_that_cannot_be_read_stops_no_backfill_and_stays_listed() {
     case.world.plant::<Heads>(&(case.id(), Tail("b/live".into())), Some(b"\x07"));
     let step = query::names_to_index(&case.world.kv).unwrap().map(Kind::IndexNames);
     let command = v1::Command { principal_id: CLUSTER.to_vec().into(), kind: step, ..Default::default() };
-    let writes = super::dry_run(&case.world.kv, case.world.position() + 1, &command).unwrap();
+    let (writes, _) = super::dry_run(&case.world.kv, case.world.position() + 1, &command).unwrap();
     case.world.kv.apply(writes);
     case.assert_skips_deleted_names();
 }

@@ -21,6 +21,7 @@ fn request(principal: PrincipalId, id: &bytes::Bytes, seen_position: u64, kind: 
         request_fingerprint: bytes::Bytes::new(),
         asked: None,
         lease_id: Default::default(),
+        unchanged_since: 0,
         facts: None,
         kind: Some(kind),
     }

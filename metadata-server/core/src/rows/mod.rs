@@ -52,6 +52,7 @@ pub mod recodings;
 pub mod recovery;
 pub mod requests;
 pub mod revoked_certificates;
+pub mod setting_changes;
 pub mod shares;
 pub mod signing_keys;
 pub mod trash;
@@ -143,6 +144,7 @@ kinds! {
     AuditEnd = 0x99,
     KeyUse = 0x9a,
     RevokedCertificates = 0x9c,
+    SettingChange = 0x9e,
     // 0xa0 to 0xaf are for gateways.
     Multipart = 0xa0,
     Part = 0xa1,

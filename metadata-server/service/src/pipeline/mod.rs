@@ -9,6 +9,7 @@
 //! - [`session`]: an admitted call on the leader. [`crate::handlers`] adds a method for each operation.
 //!   `retries`: tells a retry from another request under the same id.
 //!   `revocations`: the commands that are taken during a rollback.
+//!   `preview`: runs a handler up to its command, and that as a dry run.
 //! - [`recorded`]: records each operation for the audit log.
 //! - `user_places`: how much of this server one user can take. `strangers`: how much anonymous callers can change.
 //!   [`request_memory`]: the memory budgets of users and of administrators.
@@ -26,6 +27,7 @@ pub mod session;
 mod copy_batch;
 mod forwarded;
 mod operation;
+mod preview;
 mod read_barrier;
 mod read_batch;
 mod retries;

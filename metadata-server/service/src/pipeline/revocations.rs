@@ -24,6 +24,7 @@ fn is_revocation(kind: &Kind) -> bool {
         | Kind::RemovePrincipal(_) => true,
         Kind::SetPrincipal(set) => set.disabled == Some(true) && set.role() == v1::Role::Unspecified,
         Kind::SetMembership(set) => !set.member,
+        Kind::SetAssignees(set) => !set.group_id.is_empty() && set.added_ids.is_empty(),
         Kind::SetPermission(set) => set.actions == 0,
         Kind::SetFolderGrant(set) => set.actions == 0,
         Kind::ForbidStrangers(set) => set.forbidden,
@@ -45,6 +46,7 @@ fn alternative(kind: &Kind) -> Option<&'static str> {
         | Kind::AttachIamPolicy(_)
         | Kind::SetManagedUser(_)
         | Kind::SetMembership(_)
+        | Kind::SetAssignees(_)
         | Kind::ForbidStrangers(_)
         | Kind::SetPermission(_)
         | Kind::SetFolderGrant(_)
@@ -95,9 +97,13 @@ impl Session {
         if !is_revocation(kind) {
             return Some(Err(refusal.with_remedy(format!(". {}", alternative?), [])));
         }
-        // A lease is of one history.
-        let command =
-            v1::Command { lease_id: Default::default(), trace_parent: Default::default(), ..command.clone() };
+        // A lease and a position are of one history.
+        let command = v1::Command {
+            lease_id: Default::default(),
+            unchanged_since: 0,
+            trace_parent: Default::default(),
+            ..command.clone()
+        };
         Some(Box::pin(consensus.hold_revocation(command, self.is_admin(), self.deadline)).await)
     }
 }

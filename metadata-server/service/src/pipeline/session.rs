@@ -1,7 +1,7 @@
 //! An admitted call, which runs on the leader unless it is a read of a batch: the caller's row, views of the state, proposals,
 //! and lookups that all operations share. If the caller may not see something, the answer is the same as if it did not exist.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use chunk_format::keys::{Kek, VersionBinding};
 use dfs_proto::v1;
@@ -42,6 +42,8 @@ pub struct Session {
     compared: Arc<ComparedTags>,
     /// Of the request (`retries.rs`). Empty if it changes nothing, and below feature level 9.
     pub(crate) fingerprint: bytes::Bytes,
+    /// Only of PreviewChange: `propose` puts its command here, and stops the handler.
+    pub(super) previewed: Option<Arc<OnceLock<v1::Command>>>,
 }
 
 #[derive(Clone)]
@@ -101,6 +103,7 @@ impl Session {
             noted,
             compared,
             fingerprint,
+            previewed: None,
         })
     }
 
@@ -115,6 +118,7 @@ impl Session {
             noted: Noted::without_call(),
             compared: ComparedTags::new(&operations.parts),
             fingerprint: bytes::Bytes::new(),
+            previewed: None,
         }
     }
 
@@ -200,6 +204,10 @@ impl Session {
     ) -> Result<v1::CommandResult, DfsError> {
         let touch = self.touch(&kind);
         let command = self.command(mutation, kind)?;
+        if let Some(previewed) = &self.previewed {
+            previewed.get_or_init(|| command);
+            return Err(DfsError::new(ErrorCode::Internal, "a preview proposes nothing"));
+        }
         self.parts().pipeline.anonymous_changes.take(self.viewer()?, self.operations.now())?;
         if let Some(outcome) = self.despite_rollback(&command).await {
             return outcome;
@@ -212,11 +220,12 @@ impl Session {
 
     /// The caller's command, unless this leader refuses it by itself.
     pub fn command(&self, mutation: &Option<v1::Mutation>, kind: Kind) -> Result<v1::Command, DfsError> {
-        let (request_id, seen, lease_id) = match mutation {
+        let (request_id, seen, lease_id, unchanged_since) = match mutation {
             Some(mutation) => (
                 RequestId::from_slice(&mutation.request_id)?,
                 mutation.seen_position,
                 mutation.lease_id.clone(),
+                mutation.unchanged_since,
             ),
             None => {
                 return Err(DfsError::new(
@@ -242,6 +251,7 @@ impl Session {
             request_id: request_id.to_vec().into(),
             request_fingerprint: self.fingerprint.clone(),
             seen_position: seen,
+            unchanged_since,
             lease_id,
             unix_ms: self.operations.unix_millis(),
             trace_parent: trace_parent(),
@@ -481,6 +491,7 @@ pub async fn propose_as_cluster(
         request_id: bytes::Bytes::new(),
         request_fingerprint: bytes::Bytes::new(),
         seen_position: 0,
+        unchanged_since: 0,
         lease_id: bytes::Bytes::new(),
         unix_ms,
         trace_parent: trace_parent(),

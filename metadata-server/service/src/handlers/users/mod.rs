@@ -4,6 +4,7 @@ pub mod login;
 pub mod oidc;
 
 pub(crate) mod api_keys;
+mod assignees;
 mod iam_document;
 mod iam_policies;
 pub mod principals;
