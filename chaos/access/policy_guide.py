@@ -152,7 +152,7 @@ def allows_reach_the_owners_buckets_and_denies_all():
     assert access("photos/")["wide"] == ("yes yes yes yes", "Allow in statement 2 of policy everything (group staff)")
     assert "wide" not in access("home-ann/")
     dfsctl("--config wide.toml user ls", code=DENIED)
-    assert "through the group staff" in dfsctl("policy detach everything wide").stderr
+    assert "through the group staff" in dfsctl("policy detach everything wide", code=1).stderr
     give("no-deletes", "ann", statement("Deny", "s3:DeleteObject", "*"))
     assert not allowed(ann.delete_object, "home-ann/diary")
     assert not allowed(ann.delete_object, "home-ann/diary", VersionId="null")
@@ -274,8 +274,9 @@ def a_new_owner_brings_policies_whose_holders_are_named():
     new_user("leaver").create_bucket(Bucket="left")
     s3("leaver").put_object(Bucket="left", Key="part/a", Body=b"x")
     dfsctl("share grant dfs://left/part/ viewer --read")
-    gained = dfsctl("bucket set left --owner admin").stderr
-    assert "open left to" in gained and "viewer" in gained and "--owner leaver" in gained, gained
+    refused = dfsctl("bucket set left --owner admin", code=None)
+    assert refused.returncode and "open left to" in refused.stderr and "viewer" in refused.stderr, refused
+    dfsctl("bucket set left --owner admin --allow-shared")
     lost = dfsctl("bucket set left --owner leaver").stderr
     assert "has ended" in lost and "viewer" in lost and "open left" not in lost, lost
     assert "viewer" not in dfsctl("bucket set left --owner leaver").stderr

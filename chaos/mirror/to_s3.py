@@ -50,7 +50,7 @@ gateway = without_expect(first_gateway(site.dir))
 
 
 def flags(to="s3://"):
-    return ["--to", to, "--s3-credentials", str(CREDENTIALS), "--s3-retry-time", "1"]
+    return ["--to", to, "--s3-credentials", str(CREDENTIALS), "--s3-retry-time", "1", "--allow-plaintext"]
 
 
 def mirror(bucket, *more, to="s3://", **expected):
@@ -80,8 +80,9 @@ def mirrored(bucket, files, *options):
 
 def says_what_it_is_and_refuses_nonsense():
     site.run("bucket", "create", "said")
-    said = site.attempt("mirror", "said", *flags()).stderr
-    assert "plaintext" in said and "no fail-back" in said, said
+    said = site.attempt("mirror", "said", *flags()[:-1]).stderr
+    assert "--allow-plaintext" in said and "no fail-back" in said, said
+    mirror("said")
     for wrong in [
         ["fail-back", "said", "--from", "s3://said"],
         ["mirror", "--all", *flags("s3://one")],
@@ -91,7 +92,8 @@ def says_what_it_is_and_refuses_nonsense():
     ]:
         site.run(*wrong, exits=(2,))
     Path("wrong.env").write_text(CREDENTIALS.read_text().replace(minio.secret, "wrong"))
-    site.run("mirror", "said", "--to", "s3://", "--s3-credentials", "wrong.env", exits=(5,), failures=1)
+    wrong_key = ["--to", "s3://", "--s3-credentials", "wrong.env", "--allow-plaintext"]
+    site.run("mirror", "said", *wrong_key, exits=(5,), failures=1)
     mirror("said", "--dry-run", to="s3://not-made")
     assert "not-made" not in [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]]
 
@@ -253,6 +255,7 @@ def the_source_as_its_own_destination():
     site.run("bucket", "create", "loop")
     site.put("loop", {"a": "a"})
     command = ["mirror", "loop", "--to", "s3://loop/copy", "--s3-credentials", str(site.dir / "s3.env")]
+    command.append("--allow-plaintext")
     site.run(*command, copied=1)
     assert "the source's gateway" in site.run(*command, exits=(4,), copied=0)["failed"][0]["message"]
 

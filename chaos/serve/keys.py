@@ -82,7 +82,7 @@ with serving(DFS_BUCKETS="photos, backups", DFS_ROOT_USER="", DFS_SERVE_PLAIN_HT
     dfsctl("s3key create app")
 
 print("  MinIO's pair replaces it, with a warning")
-with serving(**MINIO):
+with serving("--allow-weak-password", **MINIO):
     first = Holder()
     assert first.pair == tuple(MINIO.values()) and "easy to guess" in LOG.read_text()
     assert (first.ways_in(), generated.ways_in()) == (ALL, set())
@@ -93,14 +93,14 @@ for name, value in MINIO.items():
     Path(name).write_bytes(f"\ufeff{value}\r\n".encode())
 for variables in [{f"{name}_FILE": name for name in MINIO}, {}]:
     S3_ENV.unlink()
-    with serving(DFS_BUCKETS="photos", **variables):
+    with serving("--allow-weak-password", DFS_BUCKETS="photos", **variables):
         assert first.ways_in() == ALL and (dfsctl_json("s3key ls"), S3_ENV.read_text()) == before
 
 print("  another secret takes effect, and so does the former one after it")
 with serving(DFS_ROOT_USER=first.pair[0], DFS_ROOT_PASSWORD="seven ripe quinces", **MINIO):
     second = Holder()
     assert (second.ways_in(), first.ways_in()) == (ALL, set()) and "easy to guess" not in LOG.read_text()
-with serving(**MINIO):
+with serving(DFS_SERVE_ALLOW_WEAK_PASSWORD="true", **MINIO):
     assert (first.ways_in(), second.ways_in()) == ({"s3", "login"}, set())
     connect("app.s3.env").head_object(Bucket="photos", Key="a")
 

@@ -57,7 +57,7 @@ def mc(*words, code):
 def unused_variables_are_named():
     log = LOG.read_text()
     line = next(line for line in log.splitlines() if "no effect" in line)
-    assert re.findall(r"MINIO_\w+", line) == ["MINIO_BROWSER", "MINIO_KMS_SECRET_KEY"]
+    assert re.findall(r"MINIO_\w+", line) == ["MINIO_KMS_SECRET_KEY"]
     assert "never-printed" not in log
 
 

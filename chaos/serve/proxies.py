@@ -19,6 +19,7 @@ CHAIN, KEY = HERE / "fullchain.pem", HERE / "privkey.pem"
 PUBLIC = f"https://localhost:{PORTS['proxy']}"
 PAIR = {"user": "Ann@Example.com", "password": "8 chars!"}
 VARIABLES = {"DFS_ROOT_USER": PAIR["user"], "DFS_ROOT_PASSWORD": PAIR["password"], "DFS_BUCKETS": "plain,nginx,caddy"}
+VARIABLES["DFS_SERVE_ALLOW_WEAK_PASSWORD"] = "true"
 UPSTREAMS = {":9000": f":{PORTS['s3']}", ":9001": f":{PORTS['console']}"}
 ODD_KEYS = ["a b+c", "100%25 %2F?#&=;", "grüße/日本語", "a//b", "a/./b/../c", "s/x", "[(*'~!$,:@)]\\", "folder/"]
 

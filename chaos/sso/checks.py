@@ -308,6 +308,15 @@ def an_address_has_a_rate():
     refused("Throttling", lambda: [throttled() for _ in range(5000)])
 
 
+def a_removed_user_does_not_return():
+    log_in("leaver")
+    dfsctl("user disable leaver")
+    refused("user_would_return", dfsctl, "user rm leaver")
+    refused("disabled", log_in, "leaver")
+    dfsctl("user unlink leaver")
+    dfsctl("user rm leaver")
+
+
 def throttled():
     try:
         assume("not a token")
@@ -339,6 +348,7 @@ for check in (
     forged_tokens_prove_nobody,
     a_callback_belongs_to_one_login,
     names_and_unmapped_groups_give_no_rights,
+    a_removed_user_does_not_return,
     keys_rotate_and_unknown_ones_cause_few_fetches,
     a_broken_provider_blocks_only_its_new_logins,
     workloads_are_exact_subjects,
