@@ -21,6 +21,7 @@ impl Client {
             user_metadata: options.user_metadata.clone().into_iter().collect(),
             tags: options.tags.clone().into_iter().collect(),
             lock: options.lock,
+            edit: options.edit.is_some(),
             ..Default::default()
         };
         let begun = self.change(build).await?;

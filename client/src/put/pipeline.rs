@@ -119,7 +119,7 @@ impl Transfer<'_> {
             expected: expected.unwrap_or(0),
             policy: self.options.policy,
             part_of: None,
-            edit: self.options.edit.is_some(),
+            edit: self.options.edit.as_ref().is_some_and(|edit| !edit.only_protection),
             // A file of one chunk leaves nothing that another put could continue.
             may_defer: (first.plain.len() as u64) < chunk_bytes_at(0)
                 || expected == Some(first.plain.len() as u64),

@@ -15,7 +15,7 @@ use axum::extract::State;
 use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use dfs_client::v1::ChosenPart;
+use dfs_client::v1::{ChosenPart, Edit};
 use dfs_client::{Client, DfsError, ErrorCode, PutOptions, UploadId};
 use dfs_types::path::split_path;
 use http::header::{
@@ -114,12 +114,17 @@ pub async fn upload(
     } else {
         let mut options = match edit {
             Some(_) => inherited(&client, &path).await?,
-            None => PutOptions { content_type: headers::keep(&head.headers).0, ..Default::default() },
+            None => of_upload(headers::keep(&head.headers).0),
         };
         options.if_version = Some(number("if_version", if_version)?);
         store::put(&console.gateway, user, &client, &path, incoming, &claims, options).await?
     };
     Ok(Json(json!({ "version": stored.version.to_string(), "digest": STANDARD.encode(&stored.etag.digest) })))
+}
+
+/// An upload may replace a file that a tag hides, or be kept beside it, and the console offers no tags of its own.
+fn of_upload(content_type: String) -> PutOptions {
+    PutOptions { content_type, edit: Some(Edit::protected()), ..Default::default() }
 }
 
 /// An edit keeps the type, the tags and the metadata of the file, but not what describes its former content.
@@ -130,7 +135,7 @@ async fn inherited(client: &Client, path: &str) -> Result<PutOptions, Fault> {
         user_metadata: info.user_metadata.into_iter().filter(|(name, _)| !describes_content(name)).collect(),
         tags: info.tags.into_iter().collect(),
         // Only the server can pass hidden tags on.
-        edit: info.tags_hidden.then(Default::default),
+        edit: Some(Edit { only_protection: !info.tags_hidden, ..Default::default() }),
         ..Default::default()
     })
 }
@@ -157,7 +162,7 @@ pub struct FinishUploadForm {
 }
 
 pub async fn begin_upload(client: &Client, form: BeginUploadForm) -> Result<Value, Fault> {
-    let options = PutOptions { content_type: form.content_type, ..Default::default() };
+    let options = of_upload(form.content_type);
     Ok(json!({ "uploadId": STANDARD.encode(client.begin_multipart(&form.path, &options).await?.as_bytes()) }))
 }
 

@@ -5,6 +5,7 @@ mod feed;
 mod locks;
 mod upload;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
@@ -116,7 +117,7 @@ impl Store for Cluster {
                 let metadata = Some((labels.content_type.clone(), labels.metadata.clone()));
                 let tags = (edit.is_some() && from.version != if_version).then(|| labels.tags.clone());
                 let options =
-                    CopyOptions { metadata, tags, edit: edit.map(edit_of), ..CopyOptions::default() };
+                    CopyOptions { metadata, tags, edit: Some(edit_of(edit)), ..CopyOptions::default() };
                 let condition = Condition { if_to_version: Some(if_version), ..Condition::default() };
                 client
                     .copy_with(reference_to(from)?, &self.path(key), condition, &options)
@@ -144,9 +145,11 @@ impl Store for Cluster {
                     Condition { if_version: Some(if_version), if_to_version: Some(if_to_version) };
                 let (from, to) = (self.path(from), self.path(to));
                 let Some(save) = save else {
-                    return client.rename_with(&from, &to, condition, RENAME).await.map(committed_as);
+                    let renamed =
+                        client.rename_as_edit(&from, &to, condition, edit_of(None), &BTreeMap::new()).await;
+                    return renamed.map(committed_as);
                 };
-                let edit = edit_of(EditMark { writer_id: save.writer_id, ..EditMark::default() });
+                let edit = edit_of(Some(EditMark { writer_id: save.writer_id, ..EditMark::default() }));
                 let info = client.rename_as_edit(&from, &to, condition, edit, save.attributes).await?;
                 let labels =
                     Some(object_of(info.clone()).labels).filter(|labels| !labels.metadata.is_empty());
@@ -238,7 +241,9 @@ fn object_of(info: v1::FileInfo) -> Object {
     }
 }
 
-fn edit_of(mark: EditMark) -> v1::Edit {
+/// Any file may be a conflict copy, or the backup of an editor.
+fn edit_of(mark: Option<EditMark>) -> v1::Edit {
+    let Some(mark) = mark else { return v1::Edit::protected() };
     let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
     let seed = mark.seed.map(Vec::from).unwrap_or_default().into();
     v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, only_protection: false }
@@ -246,7 +251,7 @@ fn edit_of(mark: EditMark) -> v1::Edit {
 
 fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {
     PutOptions {
-        edit: edit.map(edit_of),
+        edit: Some(edit_of(edit)),
         if_version,
         content_type: labels.content_type.clone(),
         user_metadata: labels.metadata.clone(),

@@ -3,7 +3,7 @@
 use std::io::{self, Read as _};
 
 use dfs_client::attributes::outlives_content;
-use dfs_client::{Condition, PutOptions, Source};
+use dfs_client::{Condition, PutOptions, Source, v1};
 use dfs_types::{ErrorCode, media_types};
 use tool_kit::CliError;
 use tool_kit::batch::{LARGE_BYTES, share_memory};
@@ -66,7 +66,9 @@ impl Transfers<'_> {
 
     /// The options of a put that replaces the version `old`, with what it keeps of that one.
     pub async fn inherited(&self, key: &str, old: Option<u64>) -> Result<PutOptions, CliError> {
-        let mut options = PutOptions { if_version: Some(old.unwrap_or(0)), ..PutOptions::default() };
+        // A new file may be a conflict copy or the backup of an editor, and the old version may get a tag during the upload.
+        let (if_version, edit) = (Some(old.unwrap_or(0)), Some(v1::Edit::protected()));
+        let mut options = PutOptions { if_version, edit, ..PutOptions::default() };
         if old.is_none() {
             return Ok(options);
         }
@@ -77,14 +79,16 @@ impl Transfers<'_> {
                     info.user_metadata.into_iter().filter(|(name, _)| outlives_content(name)).collect();
                 options.tags = info.tags.into_iter().collect();
                 // Only the server can pass these on, and a policy may hide the file by them.
-                options.edit = info.tags_hidden.then(Default::default);
+                options.edit = Some(v1::Edit { only_protection: !info.tags_hidden, ..Default::default() });
                 // This is what S3 tools send when they know no type.
                 if !info.content_type.ends_with("/octet-stream") {
                     options.content_type = info.content_type;
                 }
             }
             // A user may be allowed to write and not to read.
-            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::NotFound) => {}
+            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::NotFound) => {
+                options.edit = Some(v1::Edit::default());
+            }
             Err(error) => return Err(error.into()),
         }
         Ok(options)

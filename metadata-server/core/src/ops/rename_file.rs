@@ -28,7 +28,7 @@ use crate::rows::Tail;
 use crate::rows::files::Files;
 use crate::rows::heads::Heads;
 use crate::rows::versions::{Newest, Versions};
-use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7};
+use crate::rules::features::{RELEASE_0_3, RELEASE_0_5, RELEASE_0_7, RELEASE_0_13};
 use crate::rules::forms::{self, Check};
 use crate::rules::serials::{self, Arrival};
 use crate::rules::versions::{
@@ -145,7 +145,7 @@ fn move_file(
                 row.shares_number = index.is_some();
             }
             row.written_ms = ctx.clock.cluster_ms;
-            reseal(ctx, c, &mut row)?;
+            reseal(ctx, c, bucket, &mut row)?;
             let arrival = Arrival { replaced: None, renamed: Some(&head), edit: c.edit.as_deref() };
             serials::assign(ctx, file_id, arrival, &mut row)?;
             if version_times::are_recorded(ctx)? {
@@ -170,10 +170,20 @@ fn move_file(
     Ok(v1::CommandResult { file_id: id, version, serial: head.serial, ..Default::default() })
 }
 
-/// An edit brings the type and the metadata that the file has under its new name.
-fn reseal(ctx: &Ctx<'_>, c: &v1::RenameFile, row: &mut v1::VersionRow) -> Result<(), Fault> {
+/// An edit brings the type, the metadata and the tags that the file has under its new name.
+fn reseal(
+    ctx: &Ctx<'_>,
+    c: &v1::RenameFile,
+    bucket: &v1::BucketRow,
+    row: &mut v1::VersionRow,
+) -> Result<(), Fault> {
     if let Some(root) = edits::given(ctx, c.root.as_ref())? {
         row.sealed_root = root.sealed_root.clone();
+        if let Some(sealed) = &root.sealed_tags
+            && ctx.feature_level()? >= RELEASE_0_13
+        {
+            row.sealed_tags = tags::given(ctx, Wanted::file(bucket, &c.to), sealed)?;
+        }
     }
     Ok(())
 }
@@ -234,7 +244,7 @@ fn write_over(
     row.policy = policy_for(ctx, bucket, row.own_policy, row.policy)?;
     // Under the new name it is a new version, which gets what the bucket gives to each.
     row.lock = None;
-    reseal(ctx, c, &mut row)?;
+    reseal(ctx, c, bucket, &mut row)?;
     version_times::arrive(ctx, &mut row)?;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
     manifests::share(ctx, &row, crate::policy::reference_target(row.policy))?;

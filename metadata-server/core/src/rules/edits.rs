@@ -4,6 +4,8 @@
 //! An edit gives no right. The ACL is dropped unless the caller could set it, or any writer could make content public. Tags that
 //! the caller may not set refuse the edit instead, because a policy can also hide a file by its tags. The entry of the former
 //! writer goes with that writer's content.
+//!
+//! An edit that has no version to inherit from, or may not read it, still gets the tags that hide its sources (`protection.rs`).
 
 use dfs_proto::v1;
 use dfs_proto::v1::ObjectOwnership;

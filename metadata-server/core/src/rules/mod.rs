@@ -42,6 +42,7 @@ pub(crate) mod opened_versions;
 pub(crate) mod permissions;
 pub(crate) mod preconditions;
 pub(crate) mod principals;
+pub(crate) mod protection;
 pub(crate) mod published;
 pub(crate) mod published_data;
 pub(crate) mod publishing;

@@ -9,8 +9,8 @@ use dfs_types::{BucketId, DfsError, ErrorCode};
 
 use super::features::{self, RELEASE_0_11};
 use super::forms::{self, Check, invalid};
-use super::saves;
 use super::versions::file_of;
+use super::{saves, tags};
 use crate::kv::KvRead;
 use crate::ops::ctx::Fault;
 use crate::rows::heads::Heads;
@@ -34,6 +34,7 @@ pub(crate) fn check(opened: Option<&v1::OpenedVersion>) -> Check {
 
 pub(crate) fn check_root(root: &v1::ResealedRoot) -> Check {
     check(root.of.as_ref())?;
+    root.sealed_tags.as_deref().map_or(Ok(()), tags::check)?;
     forms::root(&root.sealed_root)
 }
 

@@ -1,23 +1,28 @@
 //! The leader's part of an edit: it opens the version that is replaced, and passes its type and metadata on. Apply passes tags and
-//! ACL on (`metadata-server/core/src/rules/edits.rs`).
+//! ACL on (`metadata-server/core/src/rules/edits.rs`). The leader adds the tags that hide the edit's sources (`rules/protection.rs`).
 
 use std::collections::BTreeMap;
 
 use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
 use dfs_proto::{serials, v1};
-use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, media_types};
-use metadata_core::apply::{RELEASE_0_11, is_backup_name, require_level};
+use dfs_types::derived_names::backup_sources;
+use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, Tags, media_types};
+use metadata_core::apply::{RELEASE_0_11, RELEASE_0_13, is_backup_name, require_level};
 use metadata_core::authz::{Authorized, S3Action};
 use metadata_core::query::{self, FileView};
 
 use super::attributes;
+use super::tags::tags_of;
 use crate::handlers::uploads::transaction::check_metadata_bytes;
 use crate::pipeline::session::{Session, cluster_row, deleted};
 use crate::raft::StateView;
 
 /// Only the writer knows whether the new content has it too.
 const CONTENT_ENCODING: &str = ":content-encoding";
+
+/// The facts, unless the rename inherits only protection, and what the file has under its new name.
+type RenamedEdit = (Option<Box<v1::EditFacts>>, v1::ResealedRoot);
 
 pub(crate) struct Inheritance {
     /// For the command.
@@ -69,7 +74,23 @@ fn seeded_serial(edit: &v1::Edit) -> Result<u64, DfsError> {
 }
 
 impl Session {
-    /// For a caller who may write to `path`. None: the write is no edit, or the cluster is below feature level 11.
+    /// The tags of a write to `key` that brings `tags`. An edit also gets those that hide the files from which it derives.
+    pub(crate) fn tags_of_write(
+        &self,
+        view: &StateView,
+        is_edit: bool,
+        (bucket, key): (&v1::BucketRow, &str),
+        tags: Tags,
+    ) -> Result<Tags, DfsError> {
+        if !is_edit {
+            return Ok(tags);
+        }
+        query::system::protected_tags(view, bucket, key, tags, |row| {
+            tags_of(&self.parts().keyring, bucket, row)
+        })
+    }
+
+    /// For a caller who may write to `path`. None: the write inherits at most protection, or the cluster is below feature level 11.
     pub(crate) fn inheritance(
         &self,
         view: &StateView,
@@ -77,7 +98,7 @@ impl Session {
         bucket: BucketId,
         path: &DfsPath,
     ) -> Result<Option<Inheritance>, DfsError> {
-        let Some(edit) = edit else { return Ok(None) };
+        let Some(edit) = edit.filter(|edit| !edit.only_protection) else { return Ok(None) };
         if cluster_row(view)?.feature_level < RELEASE_0_11 {
             return Ok(None);
         }
@@ -113,7 +134,7 @@ impl Session {
         request: &v1::RenameRequest,
         bucket: &v1::BucketRow,
         (from, to): (&DfsPath, &DfsPath),
-    ) -> Result<Option<(Box<v1::EditFacts>, v1::ResealedRoot)>, DfsError> {
+    ) -> Result<Option<RenamedEdit>, DfsError> {
         attributes::check_all(&request.attributes, to)?;
         let found = self.resealed_source(request, bucket, (from, to)).await?;
         // A repeated request gets its first response, although its source is gone.
@@ -135,7 +156,7 @@ impl Session {
         request: &v1::RenameRequest,
         bucket: &v1::BucketRow,
         (from, to): (&DfsPath, &DfsPath),
-    ) -> Result<Option<(Box<v1::EditFacts>, v1::ResealedRoot)>, DfsError> {
+    ) -> Result<Option<RenamedEdit>, DfsError> {
         let edit = request.edit.as_ref();
         if edit.is_none() || from == to {
             return Ok(None);
@@ -148,19 +169,38 @@ impl Session {
             source = self.readable(&view, from)?;
         }
         let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
-        let Some((source, mut inheritance)) = source.zip(self.inheritance(&view, edit, bucket_id, to)?)
-        else {
+        let Some(source) = source else { return Ok(None) };
+        let mut inheritance = self.inheritance(&view, edit, bucket_id, to)?;
+        let tags = self.renamed_tags(&view, &source, to.key.as_str())?;
+        if inheritance.is_none() && tags.is_none() {
             return Ok(None);
-        };
-        if is_backup_name(from.key.as_str(), to.key.as_str()) {
+        }
+        if let Some(inheritance) = &mut inheritance
+            && is_backup_name(from.key.as_str(), to.key.as_str())
+        {
             // The saved file inherits from this backup, which therefore takes nothing from an older one.
             (inheritance.facts.inherits, inheritance.root) = (false, Root::default());
         }
         let root = self.reseal(&view, &source, |root| {
-            inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
+            if let Some(inheritance) = &inheritance {
+                inheritance.pass_on(&mut root.content_type, &mut root.user_metadata)?;
+            }
             attributes::set_all(root, &request.attributes)
         })?;
-        Ok(Some((inheritance.facts, root)))
+        let sealed_tags = tags.map(|tags| self.seal_tags(bucket, &tags)).transpose()?;
+        Ok(Some((inheritance.map(|inheritance| inheritance.facts), v1::ResealedRoot { sealed_tags, ..root })))
+    }
+
+    /// The tags that a renamed file needs under the key `to`. None: its own will do.
+    fn renamed_tags(&self, view: &StateView, source: &FileView, to: &str) -> Result<Option<Tags>, DfsError> {
+        // A backup derives from the file that is renamed, and not from an older backup.
+        let is_backup = backup_sources(to).contains(&source.file.key);
+        let Some(row) = source.row.as_ref().filter(|_| source.bucket.has_access_row && !is_backup) else {
+            return Ok(None);
+        };
+        let own = tags_of(&self.parts().keyring, &source.bucket, row)?;
+        let tags = self.tags_of_write(view, true, (&source.bucket, to), own.clone())?;
+        Ok((tags != own && cluster_row(view)?.feature_level >= RELEASE_0_13).then_some(tags))
     }
 
     /// The file at `path`, if there is one that the caller may read.

@@ -259,7 +259,7 @@ impl Session {
             to: to.key.to_string(),
             if_version: request.if_version,
             if_to_version: request.if_to_version,
-            edit,
+            edit: edit.flatten(),
             root,
             keep_links: request.keep_links,
             keep_shares: request.keep_shares,
@@ -316,6 +316,7 @@ impl Session {
             true => request.tags.into_iter().collect(),
             false => self.copied_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
         };
+        let tags = self.tags_of_write(&view, request.edit.is_some(), (&target, to.key.as_str()), tags)?;
         self.keep_headers(&kek, new_bound.bucket, &root);
         let kind = Kind::CopyFile(v1::CopyFile {
             from_file_id: found.file_id.to_vec().into(),

@@ -79,6 +79,8 @@ impl Session {
             user_metadata,
         };
         let inheritance = self.inheritance(&view, request.edit.as_ref(), bucket_id, &path)?;
+        let tags = request.tags.into_iter().collect();
+        let tags = self.tags_of_write(&view, request.edit.is_some(), (&bucket, path.key.as_str()), tags)?;
         // Not held while the command waits.
         drop(view);
         if let Some(inheritance) = &inheritance {
@@ -100,7 +102,7 @@ impl Session {
             sealed_etag: seal_etag(&kek, request.etag.as_ref(), keyring.entropy())?,
             lock: request.lock,
             origin: self.permitted_origin(request.origin)?,
-            sealed_tags: self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
+            sealed_tags: self.seal_tags(&bucket, &tags)?,
             edit: inheritance.map(|inheritance| inheritance.facts),
         });
         let result = self.propose(&request.mutation, kind).await?;

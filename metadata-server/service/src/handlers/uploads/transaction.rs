@@ -13,7 +13,7 @@ use dfs_types::limits::{
     MAX_CONTENT_TYPE_BYTES, MAX_MULTIPARTS_OF_USER, MAX_USER_METADATA_BYTES, MAX_VERSION_BYTES,
     chunk_bytes_at,
 };
-use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, UploadId};
+use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, FileId, RequestId, Tags, UploadId};
 use metadata_core::apply::{RELEASE_0_12, require_level};
 use metadata_core::authz::{Action, Authorized, Viewer};
 use metadata_core::kv::KvRead;
@@ -208,7 +208,13 @@ impl Session {
             false => Vec::new(),
         };
         let sealed_tags = match request.multipart {
-            true => self.seal_tags(&bucket, &request.tags.into_iter().collect())?,
+            true => {
+                let tags = request.tags.into_iter().collect();
+                self.seal_tags(
+                    &bucket,
+                    &self.tags_of_write(&view, request.edit, (&bucket, path.key.as_str()), tags)?,
+                )?
+            }
             false => bytes::Bytes::new(),
         };
         let begin = v1::BeginUpload {
@@ -229,7 +235,7 @@ impl Session {
             sealed_root: sealed_root.into(),
             lock: request.lock,
             sealed_tags,
-            edit: request.edit,
+            edit: request.edit && !request.multipart,
         };
         let deferral = match request.may_defer {
             true => self.defer(&view, &request.mutation, &begin).await?,
@@ -362,7 +368,11 @@ impl Session {
             }
             named.iter().try_for_each(|named| digest.must_be(named))?;
             let (content_type, etag) = (request.content_type, request.etag);
-            let sealed_tags = self.seal_tags_of_upload(row, &request.tags.into_iter().collect())?;
+            let mut tags: Tags = request.tags.into_iter().collect();
+            if let Some(bucket) = &row.bucket {
+                tags = self.tags_of_write(view, request.edit.is_some(), (bucket, row.key.as_str()), tags)?;
+            }
+            let sealed_tags = self.seal_tags_of_upload(row, &tags)?;
             let mut facts = Facts { content_hash, content_type, user_metadata, etag };
             let edit = self.edit_of(&target, page.as_ref(), request.edit.as_ref(), &mut facts).await?;
             let saved_bytes: u64 = chunks.iter().map(|chunk| chunk.size - chunk.stored_size()).sum();
