@@ -164,6 +164,7 @@ const SHOWN: &[&str] = &[
     "token_id",
     "setting",
     "forbidden",
+    "allowed",
     "paused",
     "start_now",
     "publish",

@@ -190,6 +190,8 @@ pub struct LinkOptions {
     pub max_uses: u64,
     /// Makes an upload link for a folder, whose visitors add files up to these limits and read nothing. Feature level 10.
     pub upload: Option<v1::UploadLimits>,
+    /// Makes an upload link although the public, all users or the holders of a share link can read the folder.
+    pub allow_shared: bool,
     /// What people read about it. Feature level 11.
     pub details: v1::LinkDetails,
 }

@@ -118,6 +118,19 @@ enum BucketCommand {
         #[arg(long, conflicts_with = "set")]
         clear: bool,
     },
+    /// Show whether public ACLs count in a bucket, or allow or ignore them
+    ///
+    /// A new bucket stores an ACL such as `public-read` or `authenticated-read`, and gives no access by it. `allow` also opens the
+    /// files that have such an ACL already.
+    #[command(
+        after_help = "Examples:\n  dfsctl bucket public-acls photos\n  dfsctl bucket public-acls photos allow"
+    )]
+    PublicAcls {
+        #[arg(value_parser = flag_values::bucket)]
+        bucket: String,
+        #[arg(value_parser = ["allow", "ignore"])]
+        setting: Option<String>,
+    },
     Lifecycle(LifecycleArgs),
     Cors(CorsArgs),
     Notify(NotifyArgs),
@@ -399,6 +412,18 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 policy.clone()
             })
         }
+        BucketCommand::PublicAcls { bucket, setting } => {
+            if let Some(setting) = setting {
+                client.set_public_acls(&bucket, setting == "allow").await?;
+            }
+            let found = client.bucket(&bucket).await?;
+            if let Some(text) = public(&found) {
+                context.output.note(text);
+            }
+            let word = if found.ignores_public_acls { "ignored" } else { "allowed" };
+            let value = json!({ "name": bucket, "public_acls": !found.ignores_public_acls });
+            context.output.result(&value, || format!("public ACLs are {word} in {bucket}"))
+        }
         BucketCommand::Lifecycle(args) => lifecycle::run(args, context).await,
         BucketCommand::Cors(args) => cors::run(args, context).await,
         BucketCommand::Notify(args) => notifications::run(args, context).await,
@@ -572,16 +597,17 @@ fn is_rising(bucket: &v1::Bucket) -> bool {
 fn public(bucket: &v1::Bucket) -> Option<String> {
     let name = &bucket.name;
     if bucket.public {
+        let who =
+            if bucket.public_to_networks { "in the networks of its policy" } else { "who reaches a gateway" };
         return Some(format!(
-            "{name} IS PUBLIC: everybody who reaches a gateway can use it without a credential. To end that, use `dfsctl bucket \
-             unshare {name} everyone`. If the bucket is still public, its ACL or its policy allows it: `dfsctl bucket \
-             policy {name}` shows the policy"
+            "{name} IS PUBLIC: everybody {who} can use it without a credential. `dfsctl access dfs://{name}/` says how and why. \
+             `dfsctl bucket unshare {name} everyone` ends a share, and `dfsctl bucket policy {name}` shows the policy"
         ));
     }
     bucket.public_files.then(|| {
         format!(
-            "{name} HAS PUBLIC FILES: the ACLs of these files let everybody read them without a credential. S3 tools can \
-             change them, for example `aws --endpoint-url GATEWAY s3api put-object-acl --acl private`"
+            "{name} HAS PUBLIC FILES: the ACLs of these files let everybody read them without a credential. `dfsctl bucket \
+             public-acls {name} ignore` closes them all"
         )
     })
 }

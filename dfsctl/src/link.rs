@@ -59,6 +59,9 @@ pub(crate) struct ShareArgs {
     /// With --upload: how many files all visitors may add together [default: 100]
     #[arg(long, value_name = "N", requires = "upload", value_parser = crate::flag_values::count(1..=u64::MAX))]
     max_files: Option<u64>,
+    /// With --upload: make the link although the public, all users or the holders of a share link can read the folder
+    #[arg(long, requires = "upload")]
+    allow_shared: bool,
     /// A note for lists of links, such as who has got it. Visitors do not see it
     #[arg(long, value_name = "TEXT")]
     label: Option<String>,
@@ -273,6 +276,7 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
             max_bytes: args.max_bytes.unwrap_or(DEFAULT_UPLOAD_BYTES),
             max_files: args.max_files.unwrap_or(DEFAULT_UPLOAD_FILES),
         }),
+        allow_shared: args.allow_shared,
         details: v1::LinkDetails {
             label: args.label.unwrap_or_default(),
             title: args.title.unwrap_or_default(),
@@ -301,17 +305,6 @@ async fn share(args: ShareArgs, client: &Client, context: &Context) -> Result<()
         context
             .output
             .note(format!("visitors can add up to {files} files and {bytes}: `curl -T FILE LINK/`"));
-        // The link exists, so a failure here must not hide it.
-        let terms = client.link_terms(&made.info.path).await.unwrap_or_default();
-        let readers = match terms.upload_readers() {
-            v1::UploadReaders::Anyone => Some("anyone, without logging in,"),
-            v1::UploadReaders::AllUsers => Some("every user of the cluster"),
-            v1::UploadReaders::LinkHolders => Some("anyone with a share link to that folder"),
-            v1::UploadReaders::ChosenUsers | v1::UploadReaders::Unspecified => None,
-        };
-        if let Some(readers) = readers {
-            context.output.warning(format!("{readers} will be able to read what visitors send"));
-        }
     }
     let id = format::id(&made.info.link_id);
     context.output.note(format!("the link is good {until}; `dfsctl share rm {id}` removes it"));

@@ -168,7 +168,7 @@ impl Shown for v1::AccessSetting {
         let word = match self {
             v1::AccessSetting::Unspecified => return,
             v1::AccessSetting::List => "list",
-            v1::AccessSetting::Policy => "policy",
+            v1::AccessSetting::Policy | v1::AccessSetting::AnonymousPolicy => "policy",
             v1::AccessSetting::PolicyStatus => "policy_status",
             v1::AccessSetting::PublicAccessBlock => "public_access_block",
             v1::AccessSetting::ObjectOwnership => "object_ownership",

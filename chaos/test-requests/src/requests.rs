@@ -268,6 +268,7 @@ cases! {
     };
     get_file_access: GetFileAccessRequest, See, |t| { file: t.x() };
     set_file_access: SetFileAccessRequest, Manage, |t| { mutation: mutation(), file: t.x() };
+    set_public_acls: SetPublicAclsRequest, Manage, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     forbid_strangers: ForbidStrangersRequest, Admin, |t| { mutation: mutation(), forbidden: false };
     set_default_redundancy: SetDefaultRedundancyRequest, Admin, |t| { mutation: mutation() };
 }

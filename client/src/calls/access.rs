@@ -45,6 +45,17 @@ impl Client {
         self.change(build).await
     }
 
+    /// Whether ACL grants to everybody and to all users count in a bucket. An empty name sets the default of new buckets, which
+    /// only administrators may. Feature level 13.
+    pub async fn set_public_acls(&self, bucket: &str, allowed: bool) -> Result<v1::CommitPosition> {
+        let build = |mutation| v1::SetPublicAclsRequest {
+            mutation: Some(mutation),
+            bucket: bucket.to_owned(),
+            allowed,
+        };
+        self.change(build).await
+    }
+
     /// Whether callers without a credential may do nothing in the whole cluster, whatever the owners of buckets say. Only for
     /// administrators.
     pub async fn forbid_strangers(&self, forbidden: bool) -> Result<v1::CommitPosition> {

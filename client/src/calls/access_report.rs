@@ -23,7 +23,9 @@ impl Client {
     pub async fn explain_access(&self, path: &str) -> Result<AccessReport> {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         loop {
-            let page = self.ask(v1::ExplainAccessRequest { path: path.to_owned(), cursor }).await?;
+            let page = self
+                .ask(v1::ExplainAccessRequest { path: path.to_owned(), cursor, without_links: false })
+                .await?;
             entries.extend(page.entries);
             if page.next_cursor.is_empty() {
                 entries.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));

@@ -50,6 +50,7 @@ impl Client {
                     lifetime_ms: options.lifetime_ms,
                     password: options.password.to_string(),
                     upload,
+                    allow_shared: options.allow_shared,
                     details: details.clone(),
                 };
                 self.change(build).await?

@@ -36,7 +36,7 @@ pub struct Bucket {
     pub owner_name: String,
     /// With whom it is shared. Only for those who may manage the bucket, and empty in lists.
     pub permissions: Vec<Permission>,
-    /// Callers without a credential can do something with all its files.
+    /// Callers without a credential can read, list, write or delete in it, perhaps only some files or on a condition.
     pub public: bool,
     /// The ACLs of single files are open to them.
     pub public_files: bool,

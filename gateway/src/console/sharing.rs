@@ -27,6 +27,8 @@ pub struct LinkForm {
     max_uses: u64,
     upload: Option<UploadForm>,
     #[serde(default)]
+    allow_shared: bool,
+    #[serde(default)]
     details: DetailsForm,
 }
 
@@ -54,11 +56,12 @@ pub struct PathForm {
 }
 
 pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
-    let LinkForm { path, lifetime_ms, password, max_uses, upload, details } = form;
+    let LinkForm { path, lifetime_ms, password, max_uses, upload, allow_shared, details } = form;
     let DetailsForm { label, title, shows_maker, asks_name } = details;
     let details = LinkDetails { label, title, shows_maker, asks_name };
     let upload = upload.map(|UploadForm { max_bytes, max_files }| UploadLimits { max_bytes, max_files });
-    let options = LinkOptions { lifetime_ms, password: password.into(), max_uses, upload, details };
+    let options =
+        LinkOptions { lifetime_ms, password: password.into(), max_uses, upload, allow_shared, details };
     let link = client.create_link(&path, &options).await?;
     Ok(json!({ "urlPath": link.url_path.as_str(), "expiresUnixMs": link.info.expires_unix_ms }))
 }

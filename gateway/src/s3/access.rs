@@ -41,7 +41,23 @@ const OWNERSHIPS: [(&str, ObjectOwnership); 3] = [
 ];
 
 pub async fn get(request: &Request, setting: AccessSetting) -> Result<Response, S3Error> {
-    shown(setting, request.client().bucket_access(&request.address.bucket, setting).await?)
+    shown(setting, request.client().bucket_access(&request.address.bucket, meant(request, setting)).await?)
+}
+
+/// mc takes the policy for all anonymous access. Other clients mean the stored document, as at Amazon.
+fn meant(request: &Request, setting: AccessSetting) -> AccessSetting {
+    let is_policy_of_mc = setting == AccessSetting::Policy && request.header("user-agent").is_some_and(is_mc);
+    if is_policy_of_mc { AccessSetting::AnonymousPolicy } else { setting }
+}
+
+/// mc appends the name of its executable, which packages change, and its release to the user agent of minio-go.
+fn is_mc(user_agent: &str) -> bool {
+    let program = user_agent.split_once(" minio-go/").and_then(|(_, rest)| rest.split_once(' '));
+    program.and_then(|(_, program)| program.split_once('/')).is_some_and(|(name, release)| {
+        ["mc", "mcli"].contains(&name)
+            || release.starts_with("RELEASE.")
+            || release.starts_with("DEVELOPMENT.")
+    })
 }
 
 pub async fn get_of_object(request: &Request) -> Result<Response, S3Error> {
@@ -66,7 +82,7 @@ pub async fn delete(request: &Request, setting: AccessSetting) -> Result<Respons
 /// A request that deletes the setting. To set it, the caller adds the new value.
 fn change(request: &Request, setting: AccessSetting) -> SetBucketAccessRequest {
     let name = request.address.bucket.clone();
-    SetBucketAccessRequest { name, setting: setting.into(), ..Default::default() }
+    SetBucketAccessRequest { name, setting: meant(request, setting).into(), ..Default::default() }
 }
 
 fn refusal(setting: AccessSetting, error: DfsError) -> S3Error {
@@ -85,10 +101,10 @@ fn shown(setting: AccessSetting, found: BucketAccess) -> Result<Response, S3Erro
         AccessSetting::List => {
             return Ok(list_document(&found.owner, &found.owner_name, found.list.unwrap_or_default()));
         }
-        AccessSetting::Policy if found.policy.is_empty() => {
+        AccessSetting::Policy | AccessSetting::AnonymousPolicy if found.policy.is_empty() => {
             return Err(S3Error::new("NoSuchBucketPolicy", "the bucket has no policy"));
         }
-        AccessSetting::Policy => {
+        AccessSetting::Policy | AccessSetting::AnonymousPolicy => {
             return Ok(([(CONTENT_TYPE, "application/json")], found.policy).into_response());
         }
         AccessSetting::PublicAccessBlock => {
@@ -279,6 +295,17 @@ mod tests {
             "a1".repeat(16)
         );
         read_list(&Element::read(text.as_bytes()).unwrap()).map_err(|error| error.code())
+    }
+
+    #[test]
+    fn mc_is_told_from_other_programs_with_its_library() {
+        let agent = |program: &str| is_mc(&format!("MinIO (linux; amd64) minio-go/v7.0.90{program}"));
+        assert!(
+            [" mc/2025", " mc.exe/RELEASE.2025-08-13T08-35-41Z", " minio-client/DEVELOPMENT.GOGET"]
+                .into_iter()
+                .all(agent)
+        );
+        assert!(!["", " restic/0.17"].into_iter().any(agent) && !is_mc("aws-cli/2.15 mc/1"));
     }
 
     #[test]

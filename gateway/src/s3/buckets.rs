@@ -99,7 +99,8 @@ pub async fn create(request: &Request, body: Body) -> Result<Response, S3Error> 
             }
             // Nobody shall believe that a public bucket is private now, or the other way round.
             let is_public = request.header("x-amz-acl").is_some_and(|list| list.starts_with("public-"));
-            if own.public != is_public {
+            if (own.public && !own.public_to_networks) != is_public && !(is_public && own.ignores_public_acls)
+            {
                 let message = "you have this bucket already, with another ACL";
                 return Err(S3Error::new("BucketAlreadyExists", message));
             }

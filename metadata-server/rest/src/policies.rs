@@ -121,7 +121,8 @@ pub async fn set_attachment(
 pub async fn explain_access(asked: Asked) -> Answer<AccessReport> {
     let query = asked.query(&["path", "cursor"])?;
     let path = query.text("path").ok_or_else(|| invalid("the parameter \"path\" is missing"))?.to_owned();
-    let page = asked.call(v1::ExplainAccessRequest { path, cursor: query.cursor() }).await?;
+    let page =
+        asked.call(v1::ExplainAccessRequest { path, cursor: query.cursor(), without_links: false }).await?;
     Ok(Json(AccessReport {
         entries: page.entries.iter().map(AccessEntry::from).collect(),
         missing: page.missing,

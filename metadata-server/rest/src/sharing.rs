@@ -60,6 +60,7 @@ pub async fn create_upload_link(
         lifetime_ms: lifetime(wanted.lifetime_ms)?,
         password: wanted.password.unwrap_or_default(),
         details: None,
+        allow_shared: wanted.allow_shared,
         upload: Some(v1::UploadLimits {
             max_bytes: int64("max_bytes", wanted.max_bytes)?,
             max_files: int64("max_files", wanted.max_files)?,

@@ -98,6 +98,15 @@ enum ClusterCommand {
         #[command(subcommand)]
         command: Option<PublicAccessCommand>,
     },
+    /// Show or choose whether public ACLs count in new buckets
+    ///
+    /// By default a new bucket ignores ACLs such as `public-read` until its owner runs `dfsctl bucket public-acls NAME allow`. This
+    /// command changes no bucket that exists.
+    #[command(after_help = "Examples:\n  dfsctl cluster public-acls\n  dfsctl cluster public-acls allow")]
+    PublicAcls {
+        #[arg(value_parser = ["allow", "ignore"])]
+        setting: Option<String>,
+    },
 }
 
 #[derive(Clone, Copy, Subcommand, Debug)]
@@ -213,6 +222,16 @@ pub async fn run(args: ClusterArgs, context: &Context) -> Result<(), CliError> {
             };
             let value = json!({ "public_access": !forbidden });
             context.output.result(&value, || public_access(forbidden).to_owned())
+        }
+        ClusterCommand::PublicAcls { setting } => {
+            if let Some(setting) = setting {
+                client.set_public_acls("", setting == "allow").await?;
+            }
+            let allowed = client.status().await?.allows_public_acls;
+            let word = if allowed { "allowed" } else { "ignored" };
+            context.output.result(&json!({ "public_acls": allowed }), || {
+                format!("public ACLs are {word} in new buckets")
+            })
         }
         ClusterCommand::Certificates { command } => certificates::run(command, &client, context).await,
         ClusterCommand::Members { command } => {

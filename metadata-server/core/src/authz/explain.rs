@@ -54,6 +54,10 @@ impl Ground {
         Self { denies, source, ..Default::default() }
     }
 
+    fn share(source: AccessSource, subject: PrincipalId, actions: u32) -> Self {
+        Self { subject: Some(subject), actions, ..Self::of(source) }
+    }
+
     fn is_firm(&self) -> bool {
         self.conditions.is_empty()
     }
@@ -73,8 +77,21 @@ impl Default for Explanation {
 }
 
 impl Explanation {
-    pub(crate) fn gives_access(&self) -> bool {
+    pub fn gives_access(&self) -> bool {
         self.verdicts != [AccessVerdict::No; 4]
+    }
+
+    pub fn reads(&self) -> bool {
+        self.verdicts[0] != AccessVerdict::No
+    }
+
+    /// Whether each file of the folder can be read, if the request meets the conditions.
+    pub fn reads_all(&self) -> bool {
+        let mut conditions = self.grounds.iter().flat_map(|ground| &ground.conditions);
+        match self.verdicts[0] {
+            AccessVerdict::Conditional => !conditions.any(|fact| fact.starts_with(policies::TAG_FACT)),
+            verdict => verdict == AccessVerdict::Yes,
+        }
     }
 }
 
@@ -90,20 +107,36 @@ pub(crate) struct Explainer<'a> {
 
 impl<'a> Explainer<'a> {
     pub fn new(kv: &'a dyn KvRead, bucket: &'a v1::BucketRow) -> Result<Self, DfsError> {
-        let (id, rules) = (bucket_id(bucket)?, Rules::of(kv, bucket)?);
-        let share =
-            |source, subject, actions| Ground { subject: Some(subject), actions, ..Ground::of(source) };
-        let mut shares = Vec::new();
+        let (id, mut all) = (bucket_id(bucket)?, Self::for_anonymous(kv, bucket)?);
         for ((_, subject), row) in rows::scan::<Permissions>(kv, &id, None, MAX_PERMISSIONS)? {
-            shares.push(share(AccessSource::Share, subject, row.actions));
+            all.shares.push(Ground::share(AccessSource::Share, subject, row.actions));
         }
         for ((_, subject, Tail(key)), row) in folder_grants::below(kv, id, "")? {
-            shares.push(Ground { key, ..share(AccessSource::FolderGrant, subject, row.actions) });
+            all.shares.push(Ground { key, ..Ground::share(AccessSource::FolderGrant, subject, row.actions) });
         }
-        if let Some(rules) = rules.as_ref().filter(|rules| rules.0.everyone != 0 && !rules.is_restricted()) {
-            shares.push(share(AccessSource::Share, EVERYONE, rules.0.everyone));
-        }
+        Ok(all)
+    }
+
+    /// Without the shares of users, so it reads only one row.
+    pub fn for_anonymous(kv: &'a dyn KvRead, bucket: &'a v1::BucketRow) -> Result<Self, DfsError> {
+        let rules = Rules::of(kv, bucket)?;
+        let shared = rules.iter().filter(|rules| rules.0.everyone != 0 && !rules.is_restricted());
+        let shares =
+            shared.map(|rules| Ground::share(AccessSource::Share, EVERYONE, rules.0.everyone)).collect();
         Ok(Self { kv, bucket, rules, shares, decisions: 0 })
+    }
+
+    /// Whether an anonymous viewer could read a file of some name that is put right into the folder, without tags and ACL.
+    pub fn reads_new_file(&mut self, viewer: &Viewer, folder: &str) -> Result<bool, DfsError> {
+        let mut names = self.probes(viewer, &[], folder);
+        names.retain(|probe| !probe[folder.len()..].contains('/'));
+        let plain = v1::VersionRow::default();
+        for key in names.iter().take(MAX_PROBES) {
+            if self.explain(viewer, (key, Some(&plain)), &[S3Action::GetObject])?.reads() {
+                return Ok(true);
+            }
+        }
+        Ok(names.len() > MAX_PROBES)
     }
 
     /// `key` is that of a folder if it is empty or ends with a slash. The actions that are not `asked` get a no.
@@ -173,6 +206,14 @@ impl<'a> Explainer<'a> {
                         && matches!(ground.source, AccessSource::IamPolicy | AccessSource::BucketPolicy)
                 };
                 all.extend(self.grounds(viewer, &[], &target, other)?.into_iter().filter(by_policy));
+            }
+        }
+        let whole = Target::of(self.bucket);
+        if let Some(rules) = self.rules.as_ref().filter(|_| called != S3Action::GetObject && !is_denied) {
+            let entries = self.acl_entries(rules, viewer, &whole, S3Action::PutBucketAcl)?;
+            let rewrites = AccessRequest::Target(whole, S3Action::PutBucketAcl);
+            if !entries.is_empty() && authorize(self.kv, viewer, rewrites)?.is_allowed() {
+                all.extend(entries);
             }
         }
         Ok(all)

@@ -175,6 +175,7 @@ operations! {
     GetFileAccess: Read,
     SetFileAccess: Write,
     ForbidStrangers: Administer,
+    SetPublicAcls: Write,
     ListPublicFiles: Read,
     SetQuota: Administer,
     SetPassword: Account,

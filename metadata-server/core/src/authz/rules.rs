@@ -91,9 +91,9 @@ impl Rules {
     }
 
     /// Whether one of these groups, such as everybody, can do something with the whole bucket.
-    pub fn open_to(&self, many: &[PrincipalId]) -> bool {
+    pub fn open_to(&self, bucket: &v1::BucketRow, many: &[PrincipalId]) -> bool {
         let is_one = |grant: &v1::ListedGrant| many.iter().any(|id| grant.grantee.as_ref() == id.as_bytes());
-        let by_list = self.has_lists() && !self.block().ignore_lists;
+        let by_list = self.has_lists() && !self.ignores_public_acls(bucket);
         (by_list && self.0.list.iter().flat_map(|list| &list.grants).any(is_one))
             || (self.is_policy_public() && !self.is_restricted())
     }
@@ -101,6 +101,16 @@ impl Rules {
     /// Whether access lists count.
     pub fn has_lists(&self) -> bool {
         self.0.ownership() != ObjectOwnership::BucketOwnerEnforced
+    }
+
+    /// Whether what ACLs grant to everybody and to all users has no effect.
+    pub fn ignores_public_acls(&self, bucket: &v1::BucketRow) -> bool {
+        bucket.ignores_public_acls || self.block().ignore_lists
+    }
+
+    /// Whether an ACL of a single file may let anonymous callers in.
+    pub fn may_have_public_files(&self, bucket: &v1::BucketRow) -> bool {
+        self.0.public_files && self.has_lists() && !self.ignores_public_acls(bucket)
     }
 
     pub fn block(&self) -> v1::PublicAccessBlock {
@@ -135,7 +145,7 @@ impl Rules {
             true => file.and_then(|version| version.access_list.as_ref()),
             false => self.0.list.as_ref(),
         };
-        let ignores_public = self.block().ignore_lists;
+        let ignores_public = self.ignores_public_acls(target.bucket);
         list.into_iter().flat_map(|list| &list.grants).any(|grant| {
             let is_writers = file.is_some_and(|version| lists::is_writers(grant, target.bucket, version));
             [right, ListedRight::All].contains(&grant.right())

@@ -336,7 +336,7 @@ fn a_new_bucket_can_be_public_at_once() {
     assert_eq!(case.s3(ann, "public", bucket("wrong", 3, 0)), Some(ErrorCode::InvalidArgument));
     let row = case.world.bucket("open");
     let rules = query::bucket_rules(&case.world.kv, &row).unwrap().unwrap();
-    assert!(rules.open_to(&[EVERYONE]));
+    assert!(rules.open_to(&row, &[EVERYONE]));
     assert_eq!(query::bucket_rules(&case.world.kv, &case.world.bucket("photos")).unwrap(), None);
 }
 

@@ -30,7 +30,7 @@ fn public(case: &Case, who: PrincipalId, folder: &str, recursive: bool) -> Resul
         let tags = Arc::new(NoTags);
         let page = query::public_files(&case.world.kv, &viewer, tags, ("photos", folder), recursive, &cursor);
         let page = page.map_err(|error| error.code)?;
-        keys.extend(page.keys);
+        keys.extend(page.entries.into_iter().filter(|(_, access)| access.reads_all()).map(|(key, _)| key));
         if page.next_cursor.is_empty() {
             return Ok(keys);
         }

@@ -126,6 +126,7 @@ mod set_notifications;
 mod set_password;
 mod set_permission;
 mod set_principal;
+mod set_public_acls;
 mod set_quota;
 mod set_tags;
 mod set_website;
@@ -419,6 +420,7 @@ operations! {
     SetDefaultRedundancy => set_default_redundancy: never,
   }
   level 13 {
+    SetPublicAcls => set_public_acls: never,
     SetAssignees => set_assignees: if_any_joins,
   }
 }

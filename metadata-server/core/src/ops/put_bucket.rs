@@ -98,6 +98,7 @@ pub(super) fn create(ctx: &mut Ctx<'_>, c: &v1::PutBucket, owner: PrincipalId) -
         wrapped_kek: c.wrapped_kek.clone(),
         kek_generation: c.kek_generation,
         position: ctx.position,
+        ignores_public_acls: access_lists::new_buckets_ignore_public(ctx)?,
         created_position: if has_policies { ctx.position } else { 0 },
         ..Default::default()
     };

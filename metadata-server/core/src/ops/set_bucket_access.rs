@@ -20,7 +20,9 @@ pub(super) fn check(c: &v1::SetBucketAccess) -> Check {
         | AccessSetting::Policy
         | AccessSetting::PublicAccessBlock
         | AccessSetting::ObjectOwnership => Ok(()),
-        AccessSetting::Unspecified | AccessSetting::PolicyStatus => Err(invalid("there is no such setting")),
+        AccessSetting::Unspecified | AccessSetting::PolicyStatus | AccessSetting::AnonymousPolicy => {
+            Err(invalid("there is no such setting"))
+        }
     }
 }
 
@@ -43,7 +45,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
             }
             rules.policy = c.policy.clone();
         }
-        AccessSetting::PublicAccessBlock => rules.block = c.block,
+        AccessSetting::PublicAccessBlock => {
+            // S3 shows the default of a new bucket as a block, and its owner replaces or deletes that.
+            if !c.block.unwrap_or_default().ignore_lists {
+                access_lists::set_public_acls(ctx, id, true)?;
+            }
+            rules.block = c.block;
+        }
         AccessSetting::ObjectOwnership => {
             let is_open =
                 rules.list.iter().flat_map(|list| &list.grants).any(|one| one.grantee != bucket.owner);

@@ -43,7 +43,7 @@ pub struct ReportEntry {
 }
 
 impl ReportEntry {
-    fn new(kind: ReaderKind, principal: PrincipalId, access: Explanation) -> Self {
+    pub fn new(kind: ReaderKind, principal: PrincipalId, access: Explanation) -> Self {
         Self { kind, principal, link: None, access, is_cut: false }
     }
 }
@@ -65,6 +65,7 @@ pub fn access_report(
     tags: Arc<impl OpenTags + 'static>,
     key: &str,
     cursor: ReportCursor,
+    with_links: bool,
 ) -> Result<ReportPage, DfsError> {
     let version = if is_folder(key) { None } else { current_version(kv, bucket, key)? };
     let page = ReportPage {
@@ -77,7 +78,7 @@ pub fn access_report(
     let mut report = Report { kv, bucket, key, version, with_tags: &with_tags, explainer, page };
     report.page.next = match cursor {
         ReportCursor::Principals(after) => match report.principals(after)? {
-            None => report.links(None)?,
+            None if with_links => report.links(None)?,
             next => next,
         },
         ReportCursor::Links(after) => report.links(after)?,
@@ -279,7 +280,7 @@ mod tests {
         let bucket = bucket_for(&world.kv, &world.viewer(owner), "photos", Action::Manage).unwrap();
         let (mut entries, mut pages, mut next) = (Vec::new(), 0, Some(ReportCursor::Principals(None)));
         while let Some(cursor) = next {
-            let page = access_report(&world.kv, &bucket, Arc::new(NoTags), "", cursor).unwrap();
+            let page = access_report(&world.kv, &bucket, Arc::new(NoTags), "", cursor, true).unwrap();
             entries.extend(page.entries);
             (next, pages) = (page.next, pages + 1);
         }

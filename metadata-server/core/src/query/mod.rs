@@ -154,7 +154,7 @@ pub use principals::{
     principals_page, was_imported,
 };
 pub(crate) use public_files::ANY_NAME;
-pub use public_files::{PublicPage, public_files};
+pub use public_files::{PublicPage, anonymous_access, has_public_acl, public_files};
 pub use published::{
     Numbered, PlaceOfRoot, PublishedBlock, WaitingPage, can_publish, find_published, has_name, is_current,
     is_to_publish, publication, publication_gives, publications_below, publications_of_backups,

@@ -37,6 +37,22 @@ pub(crate) fn put(ctx: &mut Ctx<'_>, id: BucketId, rules: &v1::BucketAccessRow) 
     Ok(())
 }
 
+/// Whether a bucket that is created now ignores public ACLs.
+pub(crate) fn new_buckets_ignore_public(ctx: &Ctx<'_>) -> Result<bool, Fault> {
+    let cluster = ctx.get::<ClusterMeta>(&Field)?.unwrap_or_default();
+    Ok(cluster.feature_level >= super::features::RELEASE_0_13 && !cluster.allows_public_acls)
+}
+
+/// The setting is in the bucket's own row, so that most buckets still need no access row.
+pub(crate) fn set_public_acls(ctx: &mut Ctx<'_>, id: BucketId, allowed: bool) -> Result<(), Fault> {
+    let bucket = ctx.must_get::<Buckets>(&id)?;
+    if bucket.ignores_public_acls == allowed {
+        ctx.put::<Buckets>(&id, &v1::BucketRow { ignores_public_acls: !allowed, ..bucket });
+        feed::access_changed(ctx, id)?;
+    }
+    Ok(())
+}
+
 /// Begins to count the files of strangers from 0 again, because the owner of the bucket has just changed who may write there.
 pub(crate) fn forget_strangers(ctx: &mut Ctx<'_>, id: BucketId) -> Result<(), Fault> {
     if ctx.get::<FilesOfStrangers>(&id)?.is_some() {

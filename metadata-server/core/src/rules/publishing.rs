@@ -165,7 +165,7 @@ pub(crate) fn why_closed(
     manages: bool,
 ) -> Result<Option<&'static str>, RowError> {
     let rules = Rules::of(kv, bucket)?.map(|rules| rules.0).unwrap_or_default();
-    let mut open = rules.list.iter().flat_map(|list| &list.grants);
+    let mut open = rules.list.iter().filter(|_| !bucket.ignores_public_acls).flat_map(|list| &list.grants);
     if !manages && !open.any(|grant| grant.grantee.as_ref() == EVERYONE.as_bytes()) {
         return Ok(Some("only those who manage the bucket can publish its files"));
     }

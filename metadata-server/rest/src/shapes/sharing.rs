@@ -47,6 +47,9 @@ pub struct CreateUploadLink {
     pub max_bytes: u64,
     #[schema(minimum = 1)]
     pub max_files: u64,
+    /// Make it although the public, all users or the holders of a share link can read the folder.
+    #[serde(default)]
+    pub allow_shared: bool,
     /// Absent: it does not expire. A link lasts no longer than the API key with which you make it.
     #[schema(minimum = 1)]
     pub lifetime_ms: Option<u64>,

@@ -53,6 +53,7 @@ fn alternative(kind: &Kind) -> Option<&'static str> {
         | Kind::SetBucket(_)
         | Kind::SetBucketAccess(_)
         | Kind::SetFileAccess(_)
+        | Kind::SetPublicAcls(_)
         | Kind::SetWebsite(_)
         | Kind::SetLink(_)
         | Kind::SetLinkPolicy(_) => Some(

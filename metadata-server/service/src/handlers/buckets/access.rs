@@ -10,6 +10,7 @@ use metadata_core::authz::{ALL_USERS, EVERYONE, Rules, S3Action, Viewer, owner_o
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
+use super::anonymous_policy;
 use crate::handlers::users::principals::name_of;
 use crate::pipeline::session::{Session, deleted};
 use crate::raft::StateView;
@@ -20,14 +21,22 @@ pub fn check_level(kv: &dyn KvRead) -> Result<(), DfsError> {
     metadata_core::apply::permit(kv, &v1::Command { kind: Some(kind), ..Default::default() })
 }
 
-/// Whether somebody without a credential can do something with all files of a bucket, and whether with single ones.
-pub(super) fn is_public(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<(bool, bool), DfsError> {
+/// Adds what anonymous callers can do there.
+pub(super) fn with_exposure(
+    kv: &dyn KvRead,
+    row: &v1::BucketRow,
+    bucket: v1::Bucket,
+) -> Result<v1::Bucket, DfsError> {
     let forbidden = query::cluster(kv)?.is_some_and(|cluster| cluster.strangers_forbidden);
-    let Some(rules) = query::bucket_rules(kv, bucket)?.filter(|_| !forbidden) else {
-        return Ok((false, false));
-    };
-    let by_file = rules.0.public_files && rules.has_lists() && !rules.block().ignore_lists;
-    Ok((rules.open_to(&[EVERYONE]), by_file))
+    let rules = query::bucket_rules(kv, row)?.unwrap_or(Rules(v1::BucketAccessRow::default()));
+    let public = query::anonymous_access(kv, row)?.gives_access();
+    Ok(v1::Bucket {
+        public,
+        public_to_networks: public && !rules.open_to(row, &[EVERYONE]),
+        public_files: !forbidden && rules.may_have_public_files(row),
+        ignores_public_acls: rules.ignores_public_acls(row),
+        ..bucket
+    })
 }
 
 /// To whom all files of a bucket belong, if it is not to those who write them.
@@ -64,9 +73,11 @@ fn called(setting: AccessSetting, changes: bool, deletes: bool) -> Result<S3Acti
     Ok(match (setting, changes) {
         (AccessSetting::List, false) => S3Action::GetBucketAcl,
         (AccessSetting::List, true) => S3Action::PutBucketAcl,
-        (AccessSetting::Policy, false) => S3Action::GetBucketPolicy,
-        (AccessSetting::Policy, true) if deletes => S3Action::DeleteBucketPolicy,
-        (AccessSetting::Policy, true) => S3Action::PutBucketPolicy,
+        (AccessSetting::Policy | AccessSetting::AnonymousPolicy, _) => match (changes, deletes) {
+            (false, _) => S3Action::GetBucketPolicy,
+            (true, true) => S3Action::DeleteBucketPolicy,
+            (true, false) => S3Action::PutBucketPolicy,
+        },
         (AccessSetting::PolicyStatus, false) => S3Action::GetBucketPolicyStatus,
         (AccessSetting::PublicAccessBlock, false) => S3Action::GetBucketPublicAccessBlock,
         (AccessSetting::PublicAccessBlock, true) => S3Action::PutBucketPublicAccessBlock,
@@ -99,9 +110,17 @@ impl Session {
                 answer.list = Some(shown(viewer, &view, rules.0.list.as_ref(), &bucket.owner)?);
             }
             AccessSetting::Policy => answer.policy = rules.0.policy.unwrap_or_default().document,
+            AccessSetting::AnonymousPolicy => {
+                let stored = rules.0.policy.unwrap_or_default().document;
+                answer.policy = self.scan(move |_| anonymous_policy::shown(&view, &bucket, stored)).await?;
+            }
             // For S3, a bucket that all users can use is public too.
-            AccessSetting::PolicyStatus => answer.public = rules.open_to(&[EVERYONE, ALL_USERS]),
-            AccessSetting::PublicAccessBlock => answer.block = rules.0.block,
+            AccessSetting::PolicyStatus => answer.public = rules.open_to(&bucket, &[EVERYONE, ALL_USERS]),
+            AccessSetting::PublicAccessBlock => {
+                answer.ignores_lists_by_default = bucket.ignores_public_acls && !rules.block().ignore_lists;
+                let ignoring = v1::PublicAccessBlock { ignore_lists: true, ..rules.block() };
+                answer.block = bucket.ignores_public_acls.then_some(ignoring).or(rules.0.block);
+            }
             AccessSetting::ObjectOwnership => answer.ownership = rules.0.ownership,
             AccessSetting::Unspecified => {}
         }
@@ -116,7 +135,15 @@ impl Session {
         let (setting, viewer) = (request.setting(), self.viewer()?);
         let called = called(setting, true, request.policy.is_empty())?;
         let look = |view: &StateView| query::bucket_for_setting(view, viewer, name.as_str(), called);
-        let (_, view) = self.look_to_write(look).await?;
+        let (bucket, view) = self.look_to_write(look).await?;
+        let setting = match setting {
+            AccessSetting::AnonymousPolicy => {
+                let view = self.local()?;
+                self.scan(move |_| anonymous_policy::check_change(&view, &bucket)).await?;
+                AccessSetting::Policy
+            }
+            other => other,
+        };
         let ownership = ObjectOwnership::try_from(request.ownership)
             .map_err(|_| DfsError::new(ErrorCode::InvalidArgument, "there is no such object ownership"))?;
         let kind = Kind::SetBucketAccess(v1::SetBucketAccess {
@@ -180,6 +207,29 @@ impl Session {
             version: found.version,
             list: request.list,
         });
+        let result = self.propose(&request.mutation, kind).await?;
+        Ok(v1::CommitPosition { position: result.position })
+    }
+
+    pub(crate) async fn set_public_acls(
+        &self,
+        request: v1::SetPublicAclsRequest,
+    ) -> Result<v1::CommitPosition, DfsError> {
+        if request.allowed && !request.bucket.is_empty() {
+            let (viewer, called) = (self.viewer()?, S3Action::PutBucketPublicAccessBlock);
+            let look = |view: &StateView| query::bucket_for_setting(view, viewer, &request.bucket, called);
+            let (bucket, view) = self.look_to_write(look).await?;
+            let block = query::bucket_rules(&view, &bucket)?.map(|rules| rules.block()).unwrap_or_default();
+            let reopens = block.ignore_lists && !block.restrict_bucket;
+            if reopens && !query::publications_below(&view, bucket.id()?, "", None, 1)?.0.is_empty() {
+                let message =
+                    "the public access block that ignores public ACLs also keeps published files closed";
+                let remedy = ": end them with `dfsctl ipfs unpublish`, or lift the block itself in the console or over S3";
+                return Err(DfsError::new(ErrorCode::FailedPrecondition, message).with_remedy(remedy, []));
+            }
+        }
+        let kind =
+            Kind::SetPublicAcls(v1::SetPublicAcls { bucket: request.bucket, allowed: request.allowed });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })
     }

@@ -13,7 +13,7 @@ use metadata_core::coding_obstacles::RecodeDemand;
 use metadata_core::kv::KvRead;
 use metadata_core::{policy, query};
 
-use super::access::{check_level, is_public};
+use super::access::{check_level, with_exposure};
 use super::new_owner;
 use crate::handlers::users::principals::{grantee, name_of, named};
 use crate::keyring::FIRST_KEK_GENERATION;
@@ -65,6 +65,8 @@ fn message(
         object_lock: row.object_lock,
         public: false,
         public_files: false,
+        public_to_networks: false,
+        ignores_public_acls: row.ignores_public_acls,
         publish: row.publish,
         publishing_refused: String::new(),
         estimate: None,
@@ -164,19 +166,13 @@ impl Session {
         };
         let bucket = v1::Bucket { publishing_refused, ..message(kv, viewer, &row, position)? };
         let Some(id) = query::as_manager(kv, viewer, &row)? else { return Ok(bucket) };
-        let (public, public_files) = is_public(kv, &row)?;
+        let bucket = with_exposure(kv, &row, bucket)?;
         let mut demand = RecodeDemand::default();
         if let Some(code) = row.policy.and_then(|policy| policy.erasure()) {
             demand.add_code(code);
         }
         let coding_obstacles = self.replicas().coding_obstacles(kv, &demand, bucket.conversion.is_some())?;
-        Ok(v1::Bucket {
-            permissions: permissions(kv, id, &row)?,
-            public,
-            public_files,
-            coding_obstacles,
-            ..bucket
-        })
+        Ok(v1::Bucket { permissions: permissions(kv, id, &row)?, coding_obstacles, ..bucket })
     }
 
     pub async fn list_buckets(

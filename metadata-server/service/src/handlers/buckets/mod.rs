@@ -4,6 +4,7 @@ pub mod access;
 pub(crate) mod manage;
 pub mod quotas;
 
+mod anonymous_policy;
 mod cors;
 mod default_redundancy;
 mod folder_grants;

@@ -110,6 +110,8 @@ impl Session {
             inconsistent_count: inconsistencies.count.rows,
             inconsistent: inconsistencies.rows.into_iter().map(inconsistent_row).collect(),
             strangers_forbidden: cluster.strangers_forbidden,
+            allows_public_acls: cluster.allows_public_acls
+                || cluster.feature_level < metadata_core::apply::RELEASE_0_13,
             link_policy: cluster.link_policy,
             backups: Some(self.backup_status(&view)?),
             ..of_chunks

@@ -42,8 +42,8 @@ impl Session {
                     })?
                 }
             };
-            let mut page =
-                query::access_report(&view, &bucket, Arc::clone(&session.operations.parts), key, cursor)?;
+            let tags = Arc::clone(&session.operations.parts);
+            let mut page = query::access_report(&view, &bucket, tags, key, cursor, !request.without_links)?;
             number_as_written(&view, &mut page.entries)?;
             let sealed = page.next.map(|next| session.sealed_for(&bucket, CURSOR_SCOPE, &write_cursor(next)));
             let entries = page.entries.iter().map(|found| entry(&view, &bucket.name, found));
@@ -104,7 +104,7 @@ fn subject_name(kv: &dyn KvRead, id: PrincipalId) -> Result<String, DfsError> {
     }
 }
 
-fn entry(kv: &dyn KvRead, bucket: &str, found: &ReportEntry) -> Result<v1::AccessEntry, DfsError> {
+pub(super) fn entry(kv: &dyn KvRead, bucket: &str, found: &ReportEntry) -> Result<v1::AccessEntry, DfsError> {
     let [read, list, write, delete] = found.access.verdicts.map(i32::from);
     let (grounds, link) = (&found.access.grounds, found.link.as_ref());
     let reasons = grounds.iter().take(MAX_REASONS);

@@ -1,13 +1,14 @@
-//! Tells those who manage a bucket which of its files anonymous callers can read.
+//! Tells those who manage a bucket what anonymous callers can do with its files.
 
 use std::sync::Arc;
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use dfs_types::path::split_path;
-use metadata_core::authz::Action;
-use metadata_core::query;
+use metadata_core::authz::{Action, EVERYONE};
+use metadata_core::query::{self, ReportEntry};
 
+use super::access_report::entry;
 use crate::pipeline::session::Session;
 
 impl Session {
@@ -29,8 +30,16 @@ impl Session {
             if !page.next_cursor.is_empty() {
                 page.next_cursor = session.sealed_cursor(&*listing()?, &page.next_cursor)?;
             }
+            let (mut paths, mut entries) = (Vec::new(), Vec::new());
+            for (key, access) in page.entries {
+                let path = format!("/{bucket}/{key}");
+                paths.extend(access.reads_all().then(|| path.clone()));
+                let found = ReportEntry::new(v1::ReaderKind::Public, EVERYONE, access);
+                entries.push(v1::PublicPath { path, access: Some(entry(&view, bucket.as_str(), &found)?) });
+            }
             Ok(v1::ListPublicFilesResponse {
-                paths: page.keys.iter().map(|key| format!("/{bucket}/{key}")).collect(),
+                paths,
+                entries,
                 next_cursor: page.next_cursor,
                 position: view.position().0,
             })
