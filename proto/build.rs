@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "link",
         "import",
         "iam",
+        "import_origins",
         "access_report",
         "published",
         "readers",
@@ -172,6 +173,9 @@ const SHOWN: &[&str] = &[
     "below",
     "attached",
     "managed",
+    "groups",
+    "policies",
+    "import_entries",
     "policy_name",
     "add_names",
     "remove_names",
@@ -260,7 +264,7 @@ fn operations(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn std::er
 
 /// Passwords of users, which no fast hash may cover. `current` is a proof and no argument. `check_secrets` changes no result,
 /// and a leader of release 1.0.0-rc.1 does not see it.
-const NOT_ARGUMENTS: [(&str, &str); 9] = [
+const NOT_ARGUMENTS: &[(&str, &str)] = &[
     ("AppendPageRequest", "check_secrets"),
     ("SetPasswordRequest", "password"),
     ("SetPasswordRequest", "current"),
@@ -270,6 +274,7 @@ const NOT_ARGUMENTS: [(&str, &str); 9] = [
     ("CreateS3KeyWithPolicyRequest", "current"),
     ("CreateS3KeyWithPolicyRequest", "imported_secret_key"),
     ("ReplaceS3KeyRequest", "imported_secret_key"),
+    ("ImportIamRequest", "import_entries"),
 ];
 
 /// Implements `Arguments` (`src/arguments.rs`) for all requests.

@@ -151,6 +151,28 @@ impl Shown for Option<String> {
     }
 }
 
+impl Shown for Option<v1::NameList> {
+    fn show(&self, name: &str, about: &mut About) {
+        match self {
+            Some(list) if list.names.is_empty() => about.detail(name, format_args!("none")),
+            Some(list) => list.names.show(name, about),
+            None => {}
+        }
+    }
+}
+
+impl Shown for Vec<v1::IamImportEntry> {
+    fn show(&self, _: &str, about: &mut About) {
+        about.detail("entries", format_args!("{}", self.len()));
+        for entry in self.iter().take(MAX_LISTED) {
+            entry.origin.iter().for_each(|origin| origin.name.show("name", about));
+            entry.disable.show("disabled", about);
+            entry.groups.show("groups", about);
+            entry.policies.show("policies", about);
+        }
+    }
+}
+
 impl Shown for v1::Role {
     fn show(&self, name: &str, about: &mut About) {
         let word = match self {

@@ -199,6 +199,10 @@ cases! {
         mutation: mutation(), name: t.bucket.clone(), with: t.group.clone()
     };
     set_managed_user: SetManagedUserRequest, Admin, |t| { mutation: mutation(), user: t.user.clone() };
+    set_rights: SetRightsRequest, Admin, |t| { mutation: mutation(), name: t.user.clone() };
+    list_import_origins: ListImportOriginsRequest, Admin, |t| {};
+    check_iam_import: CheckIamImportRequest, Admin, |t| {};
+    import_iam: ImportIamRequest, Admin, |t| { mutation: mutation() };
     set_assignees: SetAssigneesRequest, Admin, |t| { mutation: mutation(), group: t.group.clone() };
     preview_change: PreviewChangeRequest, Manage, |t| {
         change: Some(v1::preview_change_request::Change::ShareBucket(share_bucket(t).1))

@@ -110,6 +110,12 @@ impl Client {
         self.change(build).await
     }
 
+    /// Replaces the role, groups and policies of a user in one command, or the policies of a group. What is absent in `wanted`
+    /// stays. For administrators, from feature level 13 on.
+    pub async fn set_rights(&self, wanted: v1::SetRightsRequest) -> Result<v1::PrincipalInfo> {
+        self.change(|mutation| v1::SetRightsRequest { mutation: Some(mutation), ..wanted.clone() }).await
+    }
+
     /// Makes an S3 key that may do only what both its user and this policy allow. `pair` is an access key and a secret that
     /// another server has issued.
     ///

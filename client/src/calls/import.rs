@@ -55,4 +55,46 @@ impl Client {
         })
         .await
     }
+
+    /// Where the users, groups, keys and policies of imports from `source` came from, and the position at which the first page was
+    /// read. For administrators.
+    pub async fn import_origins(&self, source: &str) -> Result<(Vec<v1::ImportOriginInfo>, u64)> {
+        let mut request =
+            v1::ListImportOriginsRequest { import_source: source.to_owned(), ..Default::default() };
+        let (mut all, mut position) = (Vec::new(), u64::MAX);
+        loop {
+            let page = self.ask(request.clone()).await?;
+            all.extend(page.import_origins);
+            position = position.min(page.position);
+            if page.next_cursor.is_empty() {
+                return Ok((all, position));
+            }
+            request.cursor = page.next_cursor;
+        }
+    }
+
+    /// Says which access keys cannot be imported again, and which policy documents the cluster refuses. For administrators.
+    pub async fn check_iam_import(
+        &self,
+        request: v1::CheckIamImportRequest,
+    ) -> Result<v1::CheckIamImportResponse> {
+        self.ask(request).await
+    }
+
+    /// Changes imported users, groups, keys and policies in one command, and records their origins. For administrators.
+    ///
+    /// # Errors
+    /// `failed_precondition` with the reason `changed_meanwhile` if an entry has changed since it was read.
+    pub async fn import_iam(
+        &self,
+        source: &str,
+        entries: &[v1::IamImportEntry],
+    ) -> Result<v1::ImportIamResponse> {
+        let build = |mutation| v1::ImportIamRequest {
+            mutation: Some(mutation),
+            import_source: source.to_owned(),
+            import_entries: entries.to_vec(),
+        };
+        self.change(build).await
+    }
 }

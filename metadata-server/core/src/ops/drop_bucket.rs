@@ -22,6 +22,7 @@ use crate::rows::published::PublicationsByKey;
 use crate::rows::websites::Websites;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check};
+use crate::rules::import_origins::record_deleted_bucket;
 use crate::rules::{
     access_lists, bound_links, buckets, features, feed, folder_moves, folder_shares, lower, permissions,
     usage, versions,
@@ -53,6 +54,7 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     }
     ctx.delete::<Buckets>(&id);
     ctx.delete::<BucketsByName>(&Tail(c.name.clone()));
+    record_deleted_bucket(ctx, &bucket)?;
     if ctx.get::<Conversions>(&id)?.is_some() {
         ctx.delete::<Conversions>(&id);
     }

@@ -51,6 +51,7 @@ mod forget_results;
 mod hash_rows;
 #[cfg(test)]
 mod identity_tests;
+mod import_iam;
 #[cfg(test)]
 mod import_tests;
 pub(crate) mod index_names;
@@ -128,6 +129,7 @@ mod set_permission;
 mod set_principal;
 mod set_public_acls;
 mod set_quota;
+mod set_rights;
 mod set_tags;
 mod set_website;
 mod settle_chunks;
@@ -420,6 +422,8 @@ operations! {
     SetDefaultRedundancy => set_default_redundancy: never,
   }
   level 13 {
+    SetRights => set_rights: never,
+    ImportIam => import_iam: always,
     SetPublicAcls => set_public_acls: never,
     SetAssignees => set_assignees: if_any_joins,
   }

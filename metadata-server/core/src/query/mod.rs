@@ -68,6 +68,7 @@ pub use crate::authz::lookup::{
 };
 pub use crate::authz::summary::rights_in;
 pub use crate::rules::iam_policies::find as find_iam_policy;
+pub use crate::rules::import_origins::{changed_since_plan, import_origin, import_origins, secret_mark};
 pub use crate::rules::lifecycle::lifecycle_day_ms;
 pub use crate::rules::link_policy::link_policy;
 pub use crate::rules::links::is_used_up as link_is_used_up;

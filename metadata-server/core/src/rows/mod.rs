@@ -28,6 +28,7 @@ pub mod folder_grants;
 pub mod folder_moves;
 pub mod heads;
 pub mod iam_policies;
+pub mod import_origins;
 pub mod incarnations;
 pub mod inconsistencies;
 pub mod inline;
@@ -168,6 +169,7 @@ kinds! {
     JoinToken = 0xc1,
     EnrolledServer = 0xc2,
     ImportedAccessKey = 0xc8,
+    ImportOrigin = 0xc9,
     Feed = 0xd0,
     FeedEntry = 0xd1,
     Notifications = 0xd2,

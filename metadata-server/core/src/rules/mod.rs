@@ -26,6 +26,7 @@ pub(crate) mod forms;
 pub(crate) mod housekeeping;
 pub(crate) mod iam_policies;
 pub(crate) mod identities;
+pub(crate) mod import_origins;
 pub(crate) mod imports;
 pub(crate) mod inconsistencies;
 pub(crate) mod leases;

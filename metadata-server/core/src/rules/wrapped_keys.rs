@@ -114,6 +114,11 @@ fn given(kind: &Kind) -> Option<&Bytes> {
         Kind::PutSigningKey(c) => Some(&c.wrapped_secret),
         Kind::PutS3Key(c) => Some(&c.wrapped_secret),
         Kind::ReplaceS3Key(c) => Some(&c.wrapped_secret),
+        // The first is wrapped before the others, so they are no older.
+        Kind::ImportIam(c) => {
+            let keys = c.changes.iter().filter_map(|change| change.key.as_ref());
+            keys.map(|key| &key.wrapped_secret).find(|record| !record.is_empty())
+        }
         // Of two keys, the realm's is wrapped first, so the other one is no older.
         Kind::ApplyClaims(c) => {
             Some(c.new_user.as_ref().map_or(&c.wrapped_secret, |user| &user.wrapped_realm_secret))

@@ -45,6 +45,8 @@ fn alternative(kind: &Kind) -> Option<&'static str> {
         | Kind::PutIamPolicy(_)
         | Kind::AttachIamPolicy(_)
         | Kind::SetManagedUser(_)
+        | Kind::SetRights(_)
+        | Kind::ImportIam(_)
         | Kind::SetMembership(_)
         | Kind::SetAssignees(_)
         | Kind::ForbidStrangers(_)

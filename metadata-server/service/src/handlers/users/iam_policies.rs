@@ -57,7 +57,7 @@ pub(super) fn document_text(content: Option<&v1::IamDocument>) -> String {
 }
 
 /// By ids, so that a policy does not reach another bucket that gets one of these names.
-fn reach(kv: &dyn KvRead, names: &[String]) -> Result<v1::PolicyReach, DfsError> {
+pub(super) fn reach(kv: &dyn KvRead, names: &[String]) -> Result<v1::PolicyReach, DfsError> {
     let mut ids = Vec::with_capacity(names.len());
     for name in names {
         let bucket = query::system::bucket_by_name(kv, BucketName::new(name.as_str())?.as_str())?;

@@ -7,6 +7,7 @@ pub(crate) mod api_keys;
 mod assignees;
 mod iam_document;
 mod iam_policies;
+mod import_iam;
 pub mod principals;
 pub mod root_key;
 pub(crate) mod s3_keys;

@@ -81,6 +81,16 @@ pub(crate) fn named(kv: &dyn KvRead, name: &str) -> Result<v1::PrincipalRow, Dfs
     })
 }
 
+/// None stays None.
+pub(super) fn group_ids(
+    kv: &dyn KvRead,
+    groups: Option<&v1::NameList>,
+) -> Result<Option<v1::GroupIds>, DfsError> {
+    let Some(groups) = groups else { return Ok(None) };
+    let ids = groups.names.iter().map(|name| named(kv, name).map(|row| row.principal_id));
+    Ok(Some(v1::GroupIds { group_ids: ids.collect::<Result<_, _>>()? }))
+}
+
 /// With whom something is shared. Names have no capitals, so `Jonas` can only mean `jonas`. But `Everyone` may be meant as a group,
 /// and would make a bucket public.
 pub(crate) fn grantee(kv: &dyn KvRead, typed: &str) -> Result<PrincipalId, DfsError> {
@@ -95,6 +105,13 @@ pub(crate) fn grantee(kv: &dyn KvRead, typed: &str) -> Result<PrincipalId, DfsEr
         return Err(DfsError::new(ErrorCode::PrincipalNotFound, message));
     }
     Ok(many)
+}
+
+/// A newer program may know more roles. If this one were ignored, the user would keep the old role, and the answer would say that
+/// all went well.
+fn check_role(role: i32) -> Result<(), DfsError> {
+    let unknown = |_| DfsError::new(ErrorCode::InvalidArgument, "this server does not know that role");
+    v1::Role::try_from(role).map(drop).map_err(unknown)
 }
 
 impl Session {
@@ -223,16 +240,33 @@ impl Session {
         &self,
         request: v1::SetPrincipalRequest,
     ) -> Result<v1::PrincipalInfo, DfsError> {
-        // A newer program may know more roles. If this one were ignored, the user would keep the old role, and the answer
-        // would say that all went well.
-        if v1::Role::try_from(request.role).is_err() {
-            return Err(DfsError::new(ErrorCode::InvalidArgument, "this server does not know that role"));
-        }
+        check_role(request.role)?;
         let (row, _) = self.look_to_write(|view| named(view, &request.name)).await?;
         let kind = Kind::SetPrincipal(v1::SetPrincipal {
             principal_id: row.principal_id,
             role: request.role,
             disabled: request.disabled,
+        });
+        let result = self.propose(&request.mutation, kind).await?;
+        self.principal_info(&self.local()?, &request.name, result.position)
+    }
+
+    pub(crate) async fn set_rights(
+        &self,
+        request: v1::SetRightsRequest,
+    ) -> Result<v1::PrincipalInfo, DfsError> {
+        check_role(request.role)?;
+        let find =
+            |view: &StateView| Ok((named(view, &request.name)?, group_ids(view, request.groups.as_ref())?));
+        let ((row, groups), _) = self.look_to_write(find).await?;
+        let kind = Kind::SetRights(v1::SetRights {
+            principal_id: row.principal_id,
+            role: request.role,
+            disabled: request.disabled,
+            managed: request.managed,
+            aws_username: request.aws_username,
+            groups,
+            policies: request.policies,
         });
         let result = self.propose(&request.mutation, kind).await?;
         self.principal_info(&self.local()?, &request.name, result.position)

@@ -48,7 +48,7 @@ fn imported_id(access_key: &str) -> Option<CredentialId> {
 }
 
 /// The id for a pair that can be imported.
-fn check_pair(access_key: &str, secret_key: &str) -> Result<CredentialId, DfsError> {
+pub(super) fn check_pair(access_key: &str, secret_key: &str) -> Result<CredentialId, DfsError> {
     let invalid = |message| DfsError::new(ErrorCode::InvalidArgument, message);
     // Revoked keys of this form leave no record, so this could be one.
     if issued_id(access_key).is_some() || TemporaryKey::parse(access_key).is_some() {
@@ -121,7 +121,7 @@ impl Session {
         let secret_key = Zeroizing::new(std::mem::take(&mut request.imported_secret_key));
         let access_key = request.imported_access_key;
         let id = check_pair(&access_key, &secret_key)?;
-        let (view, keyring) = (self.view().await?, &self.parts().keyring);
+        let view = self.view().await?;
         let owner = self.credentials_owner(&view, &request.user)?;
         let mut command = v1::ReplaceS3Key {
             credential_id: id.to_vec().into(),
@@ -136,20 +136,33 @@ impl Session {
         let present = query::credential(&view, id)?.filter(|row| {
             row.principal_id == command.principal_id && row.imported.as_ref().is_some_and(|pair| !pair.root)
         });
-        let present = present.map(|row| secret_of(keyring, &row, &access_key)).transpose()?;
-        if !present.is_some_and(|present| equal(present.as_bytes(), secret_key.as_bytes())) {
-            let secret = keyring.draw();
-            let sealed_secret_key =
-                seal_secret_key(&secret, &access_key, &secret_key, keyring.entropy()).into();
-            command.imported = Some(v1::ImportedKeyPair { access_key, sealed_secret_key, root: false });
-            command.wrapped_secret = keyring.wrap_s3_secret(&id, &secret).into();
-        }
+        self.add_new_secret(&mut command, present.as_ref(), (&access_key, secret_key.as_str()))?;
         drop(view);
         let result = self.propose(&request.mutation, Kind::ReplaceS3Key(command)).await?;
         let view = self.local()?;
         let row = query::credential(&view, id)?
             .ok_or_else(|| DfsError::new(ErrorCode::NotFound, "the S3 key was revoked again"))?;
         info(&view, &row, &owner.name, result.position)
+    }
+
+    /// Puts the secret into the command, unless the key has it already.
+    pub(super) fn add_new_secret(
+        &self,
+        command: &mut v1::ReplaceS3Key,
+        present: Option<&v1::CredentialRow>,
+        (access_key, secret_key): (&str, &str),
+    ) -> Result<(), DfsError> {
+        let (id, keyring) = (CredentialId::from_slice(&command.credential_id)?, &self.parts().keyring);
+        let present = present.map(|row| secret_of(keyring, row, access_key)).transpose()?;
+        if !present.is_some_and(|present| equal(present.as_bytes(), secret_key.as_bytes())) {
+            let secret = keyring.draw();
+            let sealed_secret_key =
+                seal_secret_key(&secret, access_key, secret_key, keyring.entropy()).into();
+            let access_key = access_key.to_owned();
+            command.imported = Some(v1::ImportedKeyPair { access_key, sealed_secret_key, root: false });
+            command.wrapped_secret = keyring.wrap_s3_secret(&id, &secret).into();
+        }
+        Ok(())
     }
 
     /// A repeated request gets the secret again, with any credential of its caller. So the id of the request is as good as
