@@ -82,24 +82,56 @@ def a_terminal_is_not_asked_without_need(users):
         assert code == 0 and "new reader" not in shown, f"{line}: {shown}"
 
 
-def a_script_goes_on_and_learns_only_what_it_may(users):
+def a_script_needs_the_flag(users):
+    bucket, viewer = with_reused_name(users), users.names["viewer"]
+    for line, key in commands(bucket):
+        done = users.dfsctl("owner", f"--quiet {line}", code=4)
+        assert viewer in done.stderr and "--allow-shared" in done.stderr and not reads(bucket, key), done.stderr
+        users.dfsctl("owner", f"{line} --allow-shared", code=0)
+        assert reads(bucket, key), line
+        bucket.put("owner", "q/x")
+
+
+def a_newer_link_gets_no_deleted_file(users):
+    bucket = Bucket(users, "default")
+    for key in ["p/x", "p/w", "p/y"]:
+        bucket.put("owner", key)
+    for key in ["p/x", "p/w"]:
+        bucket.rm("owner", key)
+    assert bucket.link("owner", "p/").is_done
+    ((_, link),) = bucket.links.values()
+    assert users.get(f"{link.rstrip('/')}/y")
+    done = users.dfsctl("owner", f"restore -r {bucket.address('p/')}", code=4)
+    assert "share link" in done.stderr and users.get(f"{link.rstrip('/')}/x") is None, done.stderr
+
+
+def a_script_learns_only_what_it_may(users):
     for role, is_named in [("owner", True), ("editor", False)]:
         bucket, viewer = Bucket(users, "default"), users.names["viewer"]
         bucket.put("owner", "p/x")
         bucket.rm("owner", "p/x")
         assert bucket.share("owner", "/", "viewer", "read").is_done
-        done = bucket.restore(role, "p/x")
-        assert done.is_done and reads(bucket, "p/x"), done.said
+        done = bucket.command(role, "restore", "p/x")
+        assert not done.is_done and not reads(bucket, "p/x"), done.said
         assert (viewer in done.said, "1 more share" in done.said) == (is_named, not is_named), done.said
 
 
-def a_copy_of_an_earlier_version_names_new_readers(users):
+def a_copy_of_an_earlier_version_needs_consent(users):
     bucket, viewer = with_reused_name(users), users.names["viewer"]
     address = bucket.address("p/x")
     code, shown = on_terminal(f"stat --versions {address}", "")
     version = re.findall(r"^ *(\d{5,})", shown, re.MULTILINE)[-1]
-    code, shown = on_terminal(f"cp --version {version} {address} {address}", "n")
-    assert code == 0 and viewer in shown and reads(bucket, "p/x"), shown
+    line = f"cp --version {version} {address} {address}"
+    code, shown = on_terminal(line, "n")
+    assert code == 1 and viewer in shown and not reads(bucket, "p/x"), shown
+    assert viewer in users.dfsctl("owner", line, code=4).stderr and not reads(bucket, "p/x")
+    users.dfsctl("owner", f"{line} --allow-shared", code=0)
+    assert reads(bucket, "p/x")
+    bucket.mark("owner")
+    clone = f"cp -r --as-of {bucket.moment} {bucket.address('q/')} {bucket.address('p/')}"
+    assert viewer in users.dfsctl("owner", clone, code=4).stderr and not reads(bucket, "p/q/x")
+    users.dfsctl("owner", f"{clone} --allow-shared", code=0)
+    assert reads(bucket, "p/q/x")
 
 
 def a_large_folder_is_searched_to_its_end(users):
@@ -121,8 +153,10 @@ CASES = {
     for case in [
         a_terminal_is_asked,
         a_terminal_is_not_asked_without_need,
-        a_script_goes_on_and_learns_only_what_it_may,
-        a_copy_of_an_earlier_version_names_new_readers,
+        a_script_needs_the_flag,
+        a_newer_link_gets_no_deleted_file,
+        a_script_learns_only_what_it_may,
+        a_copy_of_an_earlier_version_needs_consent,
         a_large_folder_is_searched_to_its_end,
     ]
 }

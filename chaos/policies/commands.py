@@ -66,9 +66,9 @@ def commands(call: Call, version: str) -> list[str]:
         case "PutObject" | "CreateMultipartUpload":
             return [f"put --no-resume user-1.env {path}"]
         case "CopyObject" if source != path:
-            return [f"cp {source} {path}", f"mv {source} {path}"]
+            return [f"cp {source} {path}", f"mv --allow-shared {source} {path}"]
         case "DeleteObject" | "DeleteObjects":
-            return [f"rm {path}{version}", *([] if version else [f"mv {path} {path}-moved"])]
+            return [f"rm {path}{version}", *([] if version else [f"mv --allow-shared {path} {path}-moved"])]
         case "GetObjectTagging":
             return [f"stat {path}{version}"]
         case "PutObjectTagging" | "PutBucketTagging":

@@ -109,6 +109,17 @@ with serving(DFS_SERVE_ALLOW_WEAK_PASSWORD="true", **MINIO):
     dfsctl("s3key revoke", "root key")
     assert not revoked.ways_in() and not revoked.logs_in("admin")
 
+print("  and no start brings it back, also under another name or after another pair")
+with serving(**MINIO):
+    assert not revoked.ways_in() and not revoked.logs_in("admin") and "was revoked" in LOG.read_text()
+    connect("app.s3.env").head_object(Bucket="photos", Key="a")
+with serving(**MINIO | {"MINIO_ROOT_PASSWORD": "eight sour cherries"}):
+    renewed = Holder()
+    assert (renewed.ways_in(), revoked.ways_in()) == (ALL, set())
+with serving(**MINIO | {"MINIO_ROOT_USER": "another"}):
+    assert renewed.ways_in() == ALL and not revoked.logs_in("admin") and "was revoked" in LOG.read_text()
+    dfsctl("s3key revoke", "root key")
+
 print("  one's own certificate is served, and renewed at SIGHUP")
 certificate = "my certs/public.crt", "my certs/private.key", "localhost"
 self_signed(*certificate)

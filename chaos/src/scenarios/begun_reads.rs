@@ -33,7 +33,11 @@ const CHANGES: [(&str, &[&str], &[&str]); 6] = [
     ("deleted", &["rm @", "cp dfs://reads/small @"], ALL),
     ("renamed", &["mv --keep-links @ dfs://reads/free"], ALL),
     // This ends the link.
-    ("moved-onto", &["mv @ dfs://reads/taken", "mv dfs://reads/taken dfs://reads/free"], &["dfsctl", "S3"]),
+    (
+        "moved-onto",
+        &["mv @ dfs://reads/taken", "mv --allow-shared dfs://reads/taken dfs://reads/free"],
+        &["dfsctl", "S3"],
+    ),
     ("purged", &["rm --purge @"], &[]),
     ("revoked", &["cp dfs://reads/small @", "bucket unshare reads ann"], &[]),
 ];

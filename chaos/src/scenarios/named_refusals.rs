@@ -81,7 +81,7 @@ const REFUSED: &[(&str, &str, i32, &str)] = &[
     ("ann", "mv dfs://shown/a dfs://shown/new", 5, "shown"),
     ("ann", "mv dfs://plain/a dfs://shown/new", 5, "shown"),
     ("ann", "mv -r dfs://plain/d dfs://shown/new", 5, "shown"),
-    ("ann", "mv dfs://shown/a dfs://plain/new", 5, "shown"),
+    ("ann", "mv --allow-shared dfs://shown/a dfs://plain/new", 5, "shown"),
     ("ann", "mv dfs://plain/a dfs://anns/new", 5, "anns"),
     ("ann", "mv -r dfs://plain/d dfs://anns/new", 5, "anns"),
     ("ann", "mv -r dfs://unshared/d dfs://plain/e", 3, "unshared"),

@@ -90,7 +90,7 @@ pub const PUBLIC: Scenario = Scenario {
 
 pub const NARROW_KEYS: Scenario = Scenario {
     name: "access-narrow-keys",
-    about: "A narrowed key reads and learns nothing beyond its folder and bucket, and a revoked key stays revoked.",
+    about: "A narrowed key reads and learns nothing beyond its folder and bucket. A restore to new readers needs consent.",
     run: |_| run("narrow_keys.py", with_chosen_cases),
     tier: Tier::Ci,
     weight: Weight::Busy,

@@ -14,7 +14,7 @@ use crate::scenario::Tier;
 pub const SERVE_KEYS: Scenario = Scenario {
     name: "serve-keys",
     about: "The key pair of dfsctl serve is generated, taken from variables and files, kept, changed and changed back. A former \
-            pair opens neither S3 nor the console. One's own certificate is renewed.",
+            pair opens neither S3 nor the console, and a revoked one stays revoked. One's own certificate is renewed.",
     run: keys,
     ..Scenario::DEFAULT
 };

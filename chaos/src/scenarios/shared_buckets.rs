@@ -162,7 +162,7 @@ fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()>
         ann.run("rm -r --keep-shared dfs://archive/Plans")?;
         ann.put(&format!("{from}/a"), "private")?;
         let refused = ann.output(&format!("mv -r dfs://{from} dfs://archive/Plans"))?;
-        let is_named = said(&refused).contains("the grant of dfs://archive/Plans/ to bob");
+        let is_named = said(&refused).contains("the user bob, by their access to dfs://archive/Plans/");
         ensure!(!refused.status.success() && is_named && !bob_reads()?, "{refused:?}");
         ann.run(&format!("mv -r --allow-shared dfs://{from} dfs://archive/Plans"))?;
         ensure!(bob_reads()?);

@@ -140,8 +140,7 @@ impl Release {
         let own = release.secret_names();
         for (at, key) in release.s3_keys.iter().enumerate() {
             if key.prefix.contains('*') || key.prefix.contains("://") {
-                let message =
-                    format!("s3Keys: {}: prefix is the beginning of the keys, such as app/", key.secret_name);
+                let message = format!("s3Keys: {}: prefix is a folder, such as app/", key.secret_name);
                 return Err(CliError::usage(message));
             }
             let is_own = key.namespace == release.namespace && own.contains(&key.secret_name.as_str());
@@ -284,7 +283,7 @@ pub(super) mod tests {
         let mut address = key("app");
         address["prefix"] = json!("s3://photos/app/");
         for (field, value, says) in [
-            ("s3Keys", json!([address]), "beginning of the keys"),
+            ("s3Keys", json!([address]), "prefix is a folder"),
             ("buckets", json!([{ "name": "abc", "erasure": "four" }]), "buckets: abc"),
             ("buckets", json!([{ "name": "abc", "keep": "soon" }]), "buckets: abc"),
             ("buckets", json!([{ "name": "abc", "erasure": "4+2", "copies": 2 }]), "not both"),

@@ -66,7 +66,7 @@ pub struct S3Key {
     #[serde(flatten)]
     pub key: Key,
     pub access_key: String,
-    /// Only for object keys that begin with this.
+    /// Only for the objects in this folder.
     pub prefix: Option<String>,
     /// The JSON of the policy that narrows it.
     pub policy: Option<String>,
@@ -118,7 +118,7 @@ pub struct CreateS3Key {
     pub buckets: Option<Vec<String>>,
     /// Absent: all that the user may do.
     pub access: Option<Access>,
-    /// Only for object keys that begin with this, and for no setting of a bucket.
+    /// Only for the objects in this folder (`app` means `app/`), and for no setting of a bucket.
     pub prefix: Option<String>,
     /// The JSON of a policy, as a text. The key may do only what both its user and this policy allow.
     pub policy: Option<String>,
