@@ -169,7 +169,7 @@ pub struct ApiKeyOptions {
 /// What only an S3 key can have. It needs feature level 9.
 #[derive(Clone, Default)]
 pub struct S3KeyOptions {
-    /// Only for files whose keys begin with this, and for no setting of a bucket.
+    /// Only for files in this folder, and for no setting of a bucket.
     pub key_prefix: String,
     /// Admin: an access key and a secret key that another server has issued. None: the cluster makes a pair.
     pub pair: Option<(String, Zeroizing<String>)>,
