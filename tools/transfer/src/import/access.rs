@@ -49,6 +49,8 @@ pub(super) struct BucketAccess {
     block_there: PublicAccessBlock,
     /// No public ACL is set.
     pub blocks_acls: bool,
+    /// The bucket here ignores public ACLs only because it is new.
+    ignores_by_default: bool,
 }
 
 impl BucketAccess {
@@ -56,8 +58,10 @@ impl BucketAccess {
     pub async fn read(importer: &Importer<'_>, remarks: &mut Remarks) -> Result<Self, CliError> {
         let Importer { client, source, bucket, .. } = importer;
         let block_there = source.public_access_block().await?;
-        let block_here =
-            client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?.block.unwrap_or_default();
+        let here = client.bucket_access(bucket, AccessSetting::PublicAccessBlock).await?;
+        let is_first = client.bucket(bucket).await?.import.is_none_or(|import| import.finished_unix_ms == 0);
+        let (block_here, ignores_by_default) =
+            (here.block.unwrap_or_default(), is_first && here.ignores_lists_by_default);
         let ownership = client.bucket_access(bucket, AccessSetting::ObjectOwnership).await?.ownership();
         let mut policy = source.setting("policy").await?;
         if source.is_minio && !policy.is_empty() {
@@ -70,10 +74,16 @@ impl BucketAccess {
         }
         // The source's BlockPublicAcls refuses only new ACLs. Those that it has are in force.
         let blocks_acls = block_there.ignore_lists
-            || block_here.ignore_lists
+            || (block_here.ignore_lists && !ignores_by_default)
             || block_here.refuse_lists
             || ownership == ObjectOwnership::BucketOwnerEnforced;
-        Ok(Self { grants: source.group_grants(None).await?, policy, block_there, blocks_acls })
+        Ok(Self {
+            grants: source.group_grants(None).await?,
+            policy,
+            block_there,
+            blocks_acls,
+            ignores_by_default,
+        })
     }
 
     /// Adds the bucket's own settings to the counts of its versions.
@@ -84,6 +94,18 @@ impl BucketAccess {
             blocked: of_versions.blocked + u64::from(self.blocks_acls && !self.grants.is_empty()),
             ..of_versions
         }
+    }
+
+    /// Makes the public ACLs count that the operator has seen in the summary, and agreed to.
+    pub async fn allow_acls(
+        &self,
+        importer: &Importer<'_>,
+        summary: Option<&AccessSummary>,
+    ) -> Result<(), CliError> {
+        if self.ignores_by_default && summary.is_some_and(AccessSummary::opens_anything) {
+            importer.client.set_public_acls(&importer.bucket, true).await?;
+        }
+        Ok(())
     }
 
     /// A policy that the source restricts is restricted here before it is set. Without `with_policy`, the caller sets it.

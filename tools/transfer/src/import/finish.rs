@@ -154,6 +154,7 @@ impl Importer<'_> {
             deleted?;
         }
         if let Some(access) = &access {
+            access.allow_acls(self, report.access.as_ref()).await?;
             access.apply(self, settings.is_none()).await.map_err(|error| {
                 error.with_hint("finish without --with-access, and set the policy or ACL afterwards")
             })?;
