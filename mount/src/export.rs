@@ -1,8 +1,8 @@
 //! Copies what a spool holds into plain files: the way out for data that the cluster will never take.
 
-use std::fs::{self, DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom};
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Component, Path, PathBuf};
 
 use crate::draft::Journal;
@@ -60,13 +60,16 @@ fn create(folder: &Path, name: &str) -> io::Result<(PathBuf, File)> {
         return Err(io::ErrorKind::InvalidInput.into());
     }
     let path = folder.join(name);
-    fs::create_dir_all(path.parent().unwrap_or(folder))?;
-    let file = OpenOptions::new().write(true).create_new(true).open(&path)?;
+    // As private as the spool, also when they are moved out of the folder.
+    DirBuilder::new().recursive(true).mode(0o700).create(path.parent().unwrap_or(folder))?;
+    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
     Ok((path, file))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::draft::{Draft, Record, Target};
     use crate::spool::{Identity, Spool};

@@ -1,5 +1,6 @@
 //! `dfsctl get`. Directories are in `get/tree.rs`.
 
+mod folders;
 mod tree;
 
 use std::ffi::OsString;
@@ -7,6 +8,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use dfs_client::attributes::Attributes;
 use dfs_client::{Client, FileRef, Progress, ReadRange, ReadStream, v1};
 use futures::{Stream, StreamExt, TryStreamExt};
 use serde_json::json;
@@ -18,7 +20,7 @@ use super::not_found::explained;
 use super::transfer_flags::RateFlag;
 use crate::ipfs::{self, content_address};
 use crate::progress::Bar;
-use crate::safe_write::Root;
+use crate::safe_write::{Root, widest};
 use crate::{CliError, Context, blocking, format};
 
 const EXAMPLES: &str = "\
@@ -30,8 +32,9 @@ Examples:
   dfsctl get --limit-rate 5M dfs://docs/big.iso . at 5 MiB/s
   dfsctl get ipfs://CID/cat.jpg .                 what is published, or what other peers of IPFS have
 
-A file gets its name when it is complete. Nothing is written outside DST. Content by its CID comes through the gateway that
-dfsctl.toml names, and each block is checked here. A folder of IPFS needs no -r.";
+A file gets its name when it is complete. Nothing is written outside DST. A file or folder gets no wider mode than
+the one that is stored with it. Content by its CID comes through the gateway that dfsctl.toml names, and each block is
+checked here. A folder of IPFS needs no -r.";
 
 /// Copy files out of the cluster
 #[derive(clap::Args, Debug)]
@@ -155,7 +158,7 @@ async fn get_file(
         copy_to(open(client, source, file).await?, out, &progress).await?
     } else {
         let (root, name) = parent(path)?;
-        fetch(open(client, source, file).await?, &root, &[name], &progress).await?
+        fetch(open(client, source, file).await?, &root, &[name], None, &progress).await?
     };
     drop(bar);
     let value = json!({
@@ -184,16 +187,19 @@ pub(crate) fn parent(path: &Path) -> Result<(Root, &str), CliError> {
     Ok((Root::open(parent).map_err(writing)?, name))
 }
 
-/// Fetches a file to a new file below `root`.
+/// Fetches a file to a new file below `root`, whose mode is no wider than the stored one, nor than `limit`.
 async fn fetch(
     mut stream: ReadStream,
     root: &Root,
     parts: &[&str],
+    limit: Option<u32>,
     progress: &Progress,
 ) -> Result<v1::FileInfo, CliError> {
     let name = parts.join("/");
     let writing = |error| CliError::io(format_args!("writing {name}"), error);
-    let out = receive(&mut stream, root.create(parts).map_err(writing)?, &name, progress).await?;
+    let mode = widest(Attributes::of(&stream.info).mode) & widest(limit);
+    let out = root.create_within(parts, Some(mode)).map_err(writing)?;
+    let out = receive(&mut stream, out, &name, progress).await?;
     blocking(move || out.keep()).await?.map_err(writing)?;
     Ok(stream.info)
 }

@@ -2,6 +2,7 @@
 
 mod discard;
 
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -218,7 +219,7 @@ fn export(context: &Context, spools: Vec<&Spool>, to: &Path) -> Result<(), CliEr
     let failed = |error| CliError::io(format!("exporting to {}", to.display()), error);
     let has_several = spools.len() > 1;
     if has_several {
-        std::fs::create_dir(to).map_err(failed)?;
+        std::fs::DirBuilder::new().mode(0o700).create(to).map_err(failed)?;
     }
     let mut files = Vec::new();
     for Spool { state, .. } in spools {

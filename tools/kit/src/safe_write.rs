@@ -33,11 +33,16 @@ impl Root {
     /// Begins the file at `parts`, which must be plain names (`address::local_parts`). Directories on
     /// the way are made; one that is a link is an error. The file is as private as the one that it replaces.
     pub fn create(&self, parts: &[&str]) -> io::Result<NewFile> {
+        self.create_within(parts, None)
+    }
+
+    /// The same, and from its first moment on the file gives group and others no right that `mode` lacks.
+    pub fn create_within(&self, parts: &[&str], mode: Option<u32>) -> io::Result<NewFile> {
         let (name, directories) = split_name(parts)?;
         let dir = self.make(directories)?;
         let replaced = statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW).ok();
         let replaced = replaced.filter(|old| FileType::from_raw_mode(old.st_mode) == FileType::RegularFile);
-        let mode = replaced.map_or(0o666, |old| old.st_mode & 0o777);
+        let mode = replaced.map_or(0o666, |old| old.st_mode) & widest(mode);
         let temporary = format!(".dfs-{}.part", hex(&OsEntropy.array::<8>()));
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let file = openat(&dir, temporary.as_str(), flags, Mode::from_raw_mode(mode))?;
@@ -50,7 +55,12 @@ impl Root {
 
     /// Makes the directory at `parts`, which must be plain names, and those on the way. Gives it back open.
     pub fn make(&self, parts: &[&str]) -> io::Result<OwnedFd> {
-        self.descend(parts, |dir, name| match mkdirat(dir, name, Mode::from_raw_mode(0o777)) {
+        self.make_within(parts, None)
+    }
+
+    /// The same, and a new one gives group and others no right that `mode` lacks.
+    pub fn make_within(&self, parts: &[&str], mode: Option<u32>) -> io::Result<OwnedFd> {
+        self.descend(parts, |dir, name| match mkdirat(dir, name, Mode::from_raw_mode(widest(mode))) {
             Ok(()) | Err(Errno::EXIST) => Ok(()),
             Err(error) => Err(error.into()),
         })
@@ -119,6 +129,11 @@ impl Root {
         }
         Ok(dir)
     }
+}
+
+/// The widest mode of a copy of what has this mode. Its owner keeps all rights.
+pub fn widest(mode: Option<u32>) -> u32 {
+    mode.map_or(0o777, |mode| (mode & 0o077) | 0o700)
 }
 
 /// Whether this path is that of a file which is being written, or which a crash has left.

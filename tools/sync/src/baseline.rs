@@ -129,6 +129,7 @@ pub(crate) struct Baseline {
 struct BaselineState {
     entries: Entries,
     directories: BTreeMap<String, DirectoryEntry>,
+    umasked: BTreeMap<String, u32>,
     mounts: BTreeSet<String>,
     checkpoint: Option<Checkpoint>,
     /// The keys whose version was recorded after the checkpoint.
@@ -152,6 +153,8 @@ impl BaselineState {
             }
             Record::Directory(key, Some(entry)) => _ = self.directories.insert(key, entry),
             Record::Directory(key, None) => _ = self.directories.remove(&key),
+            Record::Umasked(key, Some(mode)) => _ = self.umasked.insert(key, mode),
+            Record::Umasked(key, None) => _ = self.umasked.remove(&key),
             Record::Mount(key, true) => _ = self.mounts.insert(key),
             Record::Mount(key, false) => _ = self.mounts.remove(&key),
         }
@@ -173,6 +176,7 @@ impl BaselineState {
         let mounts = self.mounts.iter().map(|key| Record::Mount(key.clone(), true));
         files(true)
             .chain(directories)
+            .chain(self.umasked.iter().map(|(key, mode)| Record::Umasked(key.clone(), Some(*mode))))
             .chain(mounts)
             .chain(self.checkpoint.clone().map(Record::Checkpoint))
             .chain(files(false))
@@ -260,6 +264,25 @@ impl Baseline {
         if self.directory(key) != entry {
             self.state().record(Record::Directory(key.to_owned(), entry));
         }
+    }
+
+    /// The mode of a directory that `--watch` has made under a strict umask. It stands for the usual mode, and is no local change.
+    pub fn umasked(&self, key: &str) -> Option<u32> {
+        self.state().umasked.get(key).copied()
+    }
+
+    pub fn set_umasked(&self, key: &str, mode: Option<u32>) {
+        if self.umasked(key) != mode {
+            self.state().record(Record::Umasked(key.to_owned(), mode));
+        }
+    }
+
+    /// The markers, and an entry of version 0 for each [`umasked`](Self::umasked) directory that has none.
+    pub fn directories_to_scan(&self) -> BTreeMap<String, DirectoryEntry> {
+        let state = self.state();
+        let unmarked =
+            |(key, mode): (&String, &u32)| (key.clone(), DirectoryEntry { version: 0, mode: Some(*mode) });
+        state.umasked.iter().map(unmarked).chain(state.directories.clone()).collect()
     }
 
     /// `forgets` gets the key and the version of each marker.

@@ -20,6 +20,7 @@ pub(crate) enum Record {
     Checkpoint(Checkpoint),
     Directory(String, Option<DirectoryEntry>),
     Mount(String, bool),
+    Umasked(String, Option<u32>),
 }
 
 pub(crate) struct Journal {

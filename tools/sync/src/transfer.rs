@@ -236,8 +236,7 @@ impl Transfers<'_> {
         let mut attributes = self.attributes(key, &stream.info);
         attributes.mtime_ns.get_or_insert(i128::from(stream.info.updated_unix_ms) * 1_000_000);
         let begin = move |root: &Root, parts: &[&str]| {
-            let out = root.create(parts)?;
-            // A private file is private while it is written too.
+            let out = root.create_within(parts, attributes.mode)?;
             Attributes { mtime_ns: None, ..attributes }.apply(out.file())?;
             Ok(out)
         };

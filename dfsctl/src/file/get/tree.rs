@@ -1,12 +1,13 @@
 //! Gets directories: everything under an address.
 
 use std::path::Path;
-use std::sync::Arc;
 
+use dfs_client::attributes::directory_mode;
 use dfs_client::{Client, ErrorCode, FileRef, Progress, ReadRange, v1};
 use futures::TryStreamExt;
 use serde_json::json;
 
+use super::folders::{Folders, Marker};
 use super::{GetArgs, fetch, get_file, plain_name};
 use crate::file::address::{Address, drop_empty_names, is_folder_marker, joined, local_parts};
 use crate::file::batch::{Failure, PrintReport as _, check_names, longest_call_ms, run_all, share_memory};
@@ -14,7 +15,6 @@ use crate::file::interrupted;
 use crate::file::listing::{Deleted, files_under};
 use crate::file::not_found::{explained, nothing_under};
 use crate::progress::Bar;
-use crate::safe_write::Root;
 use crate::{CliError, Context, blocking};
 
 /// A file to fetch, and where under the root it goes.
@@ -76,9 +76,14 @@ pub(super) async fn get_trees(
     let same = into || args.no_target_directory || sources.len() > 1 || target.is_dir();
     let again = interrupted::words(same, "get");
     let opened = target.to_owned();
-    let root = blocking(move || Root::open(&opened)).await?;
-    let root =
-        Arc::new(root.map_err(|error| CliError::io(format_args!("opening {}", target.display()), error))?);
+    let markers = run_all(folders, |_| 0, |job| read_marker(client, job)).await;
+    if let Some(failure) = markers.failed.into_iter().next() {
+        return Err(failure.into_error());
+    }
+    let markers = markers.files;
+    let made = blocking(move || Folders::make(&opened, markers)).await?;
+    let (folders, unmade) =
+        made.map_err(|error| CliError::io(format_args!("opening {}", target.display()), error))?;
     let progress = Progress::with_total(jobs.iter().map(|job| job.size).sum());
     let bar = Bar::follow(context.output, &progress, Some(jobs.len() as u64));
     let (counted, all) = (progress.clone(), jobs.len());
@@ -87,23 +92,22 @@ pub(super) async fn get_trees(
         format!("interrupted; {done} of {all} files were fetched and stay, each of them complete. Run {again} to fetch them all")
     });
     let mut report =
-        run_all(jobs, |job| job.size, |job| get_one(client, job, &root, target, &progress)).await;
+        run_all(jobs, |job| job.size, |job| get_one(client, job, &folders, target, &progress)).await;
     drop(bar);
     report.longest_call_ms = Some(longest_call_ms(client));
     report.failed.extend(missing);
-    report.failed.extend(blocking(move || make_folders(&root, folders)).await?);
+    report.failed.extend(unmade);
     report.finish(context.output, "fetched")
 }
 
-/// Makes the directories for folder markers, which may be empty. Returns those that failed.
-fn make_folders(root: &Root, markers: Vec<Job>) -> Vec<Failure> {
-    let make = |key: &str| {
-        // Without a key, it is the marker of the target itself.
-        let Some(key) = key.strip_suffix('/') else { return Ok(()) };
-        let made = root.make(&local_parts(key).map_err(CliError::failed)?);
-        made.map(drop).map_err(|error| CliError::io(format_args!("making {key}"), error))
+/// A listing has no modes. A folder whose marker the user may not read counts as private.
+async fn read_marker(client: &Client, Job { address, key, .. }: Job) -> Result<Marker, Failure> {
+    let mode = match client.stat(FileRef::from(address.as_str())).await {
+        Ok(marker) => directory_mode(&marker),
+        Err(error) if matches!(error.code, ErrorCode::NotFound | ErrorCode::PermissionDenied) => Some(0o700),
+        Err(error) => return Err(Failure::new(address, CliError::from(error))),
     };
-    markers.into_iter().filter_map(|job| Some(Failure::new(job.address, make(&job.key).err()?))).collect()
+    Ok(Marker { address, key, mode })
 }
 
 /// Every file and folder marker under `source`, with the path it gets below the target.
@@ -133,7 +137,7 @@ fn job(address: String, key: String, info: &v1::FileInfo) -> Job {
 async fn get_one(
     client: &Client,
     job: Job,
-    root: &Root,
+    folders: &Folders,
     target: &Path,
     progress: &Progress,
 ) -> Result<serde_json::Value, Failure> {
@@ -150,7 +154,8 @@ async fn get_one(
         opened => opened,
     };
     let stream = stream.map_err(|error| failed(error.into()))?;
-    let info = fetch(stream, root, &parts, progress).await.map_err(failed)?;
+    let info =
+        fetch(stream, &folders.root, &parts, folders.limit(&job.key), progress).await.map_err(failed)?;
     progress.add_file();
     Ok(json!({
         "path": job.address, "file": joined(target, &parts), "version": info.version, "size": info.size,

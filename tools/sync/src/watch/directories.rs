@@ -197,7 +197,6 @@ impl SyncSession<'_> {
         let (mut marker, is_present) = (state.marker, matches!(state.local, LocalDirectory::Present { .. }));
         match step {
             DirectoryStep::Apply => {
-                // Without a marker a new one has the usual mode. One that the umask gave it would count as a local change.
                 let mode = marker.and_then(|marker| marker.mode).unwrap_or(mode);
                 let for_now = if stage == Stage::AfterFiles { mode } else { mode | OWNER_ACCESS };
                 self.baseline.set_directory(key, None);
@@ -269,6 +268,13 @@ impl SyncSession<'_> {
         if was_emptied_here && marker.is_some() {
             marker = self.read_marker(key, None).await?;
         }
+        let umasked = self.baseline.umasked(key);
+        let local = match local {
+            Ok(LocalDirectory::Present { mode, is_empty }) if umasked == Some(mode) => {
+                Ok(LocalDirectory::Present { mode: USUAL_MODE, is_empty })
+            }
+            local => local.inspect(|_| self.baseline.set_umasked(key, None)),
+        };
         let local = match local {
             Ok(LocalDirectory::Present { is_empty, .. }) if !self.folder.keeps_modes() => {
                 let synced = synced.filter(|_| marker.is_some() || was_emptied_here);
@@ -316,7 +322,24 @@ impl SyncSession<'_> {
         // Otherwise `a/` and `A/` could both pass the check.
         let _alone = self.clash_lock.lock().await;
         self.check_name(&key[..key.len() - 1]).await?;
-        self.transfers.make_directory(key, Some(mode)).await
+        let path = key[..key.len() - 1].to_owned();
+        let read = || {
+            let path = path.clone();
+            self.in_folder(move |folder| folder.directory(&path).ok())
+        };
+        let is_new = read().await? == Some(LocalDirectory::Missing);
+        // The usual mode is no choice of the other side's user, so the umask applies to it.
+        if mode != USUAL_MODE || !(is_new || self.baseline.umasked(key).is_some()) {
+            self.baseline.set_umasked(key, None);
+            return self.transfers.make_directory(key, Some(mode)).await;
+        }
+        self.transfers.make_directory(key, None).await?;
+        if let Some(LocalDirectory::Present { mode, .. }) = read().await?
+            && is_new
+        {
+            self.baseline.set_umasked(key, (mode != USUAL_MODE && self.folder.keeps_modes()).then_some(mode));
+        }
+        Ok(())
     }
 
     fn synced_marker(&self, key: &str) -> Option<SyncedMarker> {

@@ -107,7 +107,7 @@ impl SyncSession<'_> {
             let is_covered =
                 |path: &str| !path.is_empty() && parents(path).chain([""]).any(|above| paths.contains(above));
             let topmost = paths.iter().filter(|path| !is_covered(path));
-            let markers = if paths.is_empty() { BTreeMap::new() } else { baseline.directories() };
+            let markers = if paths.is_empty() { BTreeMap::new() } else { baseline.directories_to_scan() };
             folder.forget_spellings();
             let scans: Vec<_> = topmost
                 .map(|path| baseline.read(|entries| folder.changes(path, entries, &markers)))

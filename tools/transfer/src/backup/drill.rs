@@ -5,6 +5,7 @@
 
 use std::future::ready;
 use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::process::Stdio;
 
@@ -120,7 +121,9 @@ async fn unpack(source: &StateSource<'_>, dir: &Path, reporter: &dyn Reporter) -
         if Path::new(&file.name).file_name().is_none_or(|name| name != file.name.as_str()) {
             return Err(integrity(format!("the backup lists a file with the name {:?}", file.name)));
         }
-        let mut copy = std::fs::File::create_new(dir.join(&file.name)).map_err(writing)?;
+        let copy =
+            std::fs::File::options().write(true).create_new(true).mode(0o600).open(dir.join(&file.name));
+        let mut copy = copy.map_err(writing)?;
         let (mut content, mut hasher) = (source.read(file), blake3::Hasher::new());
         while let Some(data) = content.try_next().await? {
             hasher.update(&data);

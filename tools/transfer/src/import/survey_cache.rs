@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::fs::File;
 use std::io::{self, BufReader, Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -110,7 +111,7 @@ fn word(record: &Record, at: usize) -> u64 {
 }
 
 fn load(path: &Path) -> io::Result<(File, Vec<Record>)> {
-    let mut file = File::options().read(true).append(true).create(true).open(path)?;
+    let mut file = File::options().read(true).append(true).create(true).mode(0o600).open(path)?;
     let length = file.metadata()?.len() as usize;
     if length == 0 {
         file.write_all(MAGIC)?;
