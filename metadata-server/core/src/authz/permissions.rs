@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
+use dfs_types::derived_names::conflict_sources;
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
 use dfs_types::{Action, Actions, BucketId, DfsError, Step};
 
@@ -15,7 +16,7 @@ use super::{Decision, EVERYONE_NAME, Rules, S3Action, Target, Viewer, denied, fo
 use crate::kv::KvRead;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
-use crate::rules::features::{self, RELEASE_0_10, RELEASE_0_12};
+use crate::rules::features::{self, RELEASE_0_10, RELEASE_0_12, RELEASE_0_13};
 
 /// What a request needs of the caller's actions.
 #[derive(Clone, Copy)]
@@ -109,6 +110,9 @@ pub(super) fn act(kv: &dyn KvRead, viewer: &Viewer, required: Requirement<'_>) -
         }
     }
     if is_allowed {
+        if let Some(denial) = forbidden_for_source(kv, viewer, target, called)? {
+            return Ok(Decision::Deny(denial));
+        }
         if in_trash && viewer.in_session {
             let message = "a session policy reaches only the versions that S3 lists";
             return Ok(Decision::Deny(denied(message).with_reason("outside_session_policy")));
@@ -136,6 +140,23 @@ pub(super) fn act(kv: &dyn KvRead, viewer: &Viewer, required: Requirement<'_>) -
         (true, None) => Decision::Deny(refused()?),
         (false, _) => folders::outside(kv, viewer, bucket)?,
     })
+}
+
+/// A conflict copy has a name that no policy foresees. So a Deny of reading the file of which it is a copy holds for the copy too.
+fn forbidden_for_source(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    target: &Target<'_>,
+    called: Option<S3Action>,
+) -> Result<Option<DfsError>, RowError> {
+    let Some(called @ (S3Action::GetObject | S3Action::GetObjectVersion)) = called else { return Ok(None) };
+    for key in conflict_sources(target.key) {
+        let denial = forbidden_by_policy(kv, viewer, &Target { key: &key, ..*target }, called)?;
+        if denial.is_some() && features::level(kv)? >= RELEASE_0_13 {
+            return Ok(denial);
+        }
+    }
+    Ok(None)
 }
 
 /// Whether an ACL or the policy allows this. A writer's own entry in the ACL of a file holds only while the writer may put that
