@@ -244,6 +244,9 @@ await journey({
     await region(ann, "People")
       .getByRole("button", { name: /^Remove jonas from/ })
       .click();
+    await sees(dialog(ann), "will end for good");
+    assert.equal(status(url), "200");
+    await submit(ann, "Remove access");
     await sees(ann, "Access removed");
     assert.notEqual(status(url), "200");
     assert.equal((await refusal(jonas, "Stat", { file: { path: `${path}Offer 2026.txt` } })).code, "not_found");

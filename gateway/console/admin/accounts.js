@@ -1,9 +1,13 @@
 // The dialogs that create, change and remove users and groups. A person is added in invitations.js.
-import { call } from "../lib/api.js";
+import { call, save } from "../lib/api.js";
+import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { href } from "../lib/route.js";
 import { field, select } from "../ui/forms.js";
-import { confirmByName, formDialog } from "../ui/overlays.js";
+import { confirmByName, formDialog, toast } from "../ui/overlays.js";
+import { notice } from "../ui/widgets.js";
+import { editAssignees } from "./assignees.js";
+import { effectsOf } from "./effects.js";
 import { checkbox, namesField, namesOf } from "./fields.js";
 import { isSelf } from "./password.js";
 import { ADMIN_WARNING, namesIn, ROLES } from "./principals.js";
@@ -51,19 +55,24 @@ export const addGroup = () =>
     submit: ({ name }) => call("CreateGroup", { name: name.trim().toLowerCase() }),
   });
 
-/**
- * Only what was changed is sent, so that another administrator's change stays.
- * @param {string[]} before @param {string[]} after @param {(name: string) => {group: string, user: string}} pair
- */
-async function setMemberships(before, after, pair) {
-  for (const name of new Set([...after, ...before])) {
-    const member = after.includes(name);
-    if (member !== before.includes(name)) await call("SetMembership", { ...pair(name), member });
-  }
+/** The fields that the form has changed. @param {dfs.PrincipalInfo} user @param {Record<string, string>} values */
+function changedRights({ name, role, disabled, managed, groups }, values) {
+  const names = namesOf(values, "groups");
+  const isSame = names.length === groups.length && names.every((group) => groups.includes(group));
+  const request = {
+    name,
+    role: values.role === role ? undefined : /** @type {dfs.Role} */ (values.role),
+    disabled: !!values.disabled === disabled ? undefined : !disabled,
+    managed: !!values.managed === managed ? undefined : !managed,
+    groups: isSame ? undefined : { names },
+  };
+  // A lock-out by SetPrincipal also works while a rollback stops other writes.
+  return { request, isPlain: isSame && request.managed === undefined && !isSelf(name) };
 }
 
 /** @param {dfs.PrincipalInfo} user @param {dfs.PrincipalInfo[]} all */
-export const editUser = ({ name, role, disabled, managed, groups }, all) =>
+export function editUser(user, all) {
+  const { name, role, disabled, managed, groups } = user;
   reviewDialog(`Edit ${name}`, {
     action: "Save",
     fields: [
@@ -72,53 +81,49 @@ export const editUser = ({ name, role, disabled, managed, groups }, all) =>
       managedField(managed),
       checkbox("Disabled", "disabled", { defaultChecked: disabled }, "The user's logins, keys and links do not work."),
     ],
-    review: (values) => [
-      values.role === "ROLE_ADMIN" && role !== "ROLE_ADMIN" && ADMIN_WARNING,
-      isSelf(name) &&
-        (values.role !== role || values.disabled) &&
-        "You give up your own rights. Only another administrator can give them back.",
-    ],
-    async submit(values) {
-      const change = {
-        role: values.role === role ? undefined : /** @type {dfs.Role} */ (values.role),
-        disabled: !!values.disabled === disabled ? undefined : !disabled,
-      };
-      // A lock-out must not wait for a mistyped group, and one's own rights must last for the groups.
-      const setRights = () =>
-        (change.role || change.disabled !== undefined) && call("SetPrincipal", { name, ...change });
-      // No administrator is managed, so the order depends on the direction.
-      if (managed && !values.managed) await call("SetManagedUser", { user: name, managed: false });
-      if (!isSelf(name)) await setRights();
-      if (!managed && values.managed) await call("SetManagedUser", { user: name, managed: true });
-      await setMemberships(groups, namesOf(values, "groups"), (group) => ({ group, user: name }));
-      if (isSelf(name)) await setRights();
+    async review(values) {
+      const { request, isPlain } = changedRights(user, values);
+      const effects = await effectsOf(isPlain ? { setPrincipal: request } : { setRights: request });
+      return [request.role === "ROLE_ADMIN" && ADMIN_WARNING, ...effects];
+    },
+    submit(values) {
+      const { request, isPlain } = changedRights(user, values);
+      return save(isPlain ? "SetPrincipal" : "SetRights", request, user);
     },
   });
+}
 
 /** @type {(group: string, all: dfs.PrincipalInfo[]) => string[]} */
 export const membersOf = (group, all) => all.filter(({ groups }) => groups.includes(group)).map(({ name }) => name);
 
 /** @param {string} group @param {dfs.PrincipalInfo[]} all */
-export function editMembers(group, all) {
-  const chosen = membersOf(group, all);
-  const hint = "Members get all that is shared with the group.";
-  formDialog(`Members of ${group}`, {
-    action: "Save",
-    fields: namesField("Members", "users", { choices: namesIn(all, false), chosen, placeholder: "Add a user", hint }),
-    submit: (values) => setMemberships(chosen, namesOf(values, "users"), (user) => ({ group, user })),
+export const editMembers = (group, all) =>
+  editAssignees(`Members of ${group}`, { group }, all, {
+    label: "Members",
+    choices: namesIn(all, false),
+    chosen: membersOf(group, all),
+    placeholder: "Add a user",
+    hint: "Members get all that is shared with the group.",
   });
-}
 
 /** @param {dfs.PrincipalInfo} principal */
-export const removePrincipal = ({ name, group }) =>
-  confirmByName({
-    action: "Remove",
-    name,
-    effect: group
-      ? "Its members lose what was shared with the group."
-      : isSelf(name)
-        ? "This is your own account. You are logged out, and your keys and links end."
-        : "The user's keys, sessions and links end. A user who owns a bucket cannot be removed, only disabled.",
-    command: `dfsctl ${group ? "group" : "user"} rm ${name}`,
-    run: () => call("RemovePrincipal", { name }),
-  });
+export async function removePrincipal(principal) {
+  const { name, group } = principal;
+  try {
+    const effects = group ? await effectsOf({ removePrincipal: { name } }) : [];
+    confirmByName({
+      action: "Remove",
+      name,
+      effect: group
+        ? "Its members lose what was shared with the group."
+        : isSelf(name)
+          ? "This is your own account. You are logged out, and your keys and links end."
+          : "The user's keys, sessions and links end. A user who owns a bucket cannot be removed, only disabled.",
+      warnings: effects.map((effect) => notice("warn", effect)),
+      command: `dfsctl ${group ? "group" : "user"} rm ${name}`,
+      run: () => save("RemovePrincipal", { name }, principal),
+    });
+  } catch (error) {
+    toast(errorText(error), true);
+  }
+}

@@ -24,7 +24,7 @@ const POLL_MS = 3000;
 /** @param {{bucket: dfs.Bucket}} props */
 const Access = ({ bucket }) => [
   card("People", html`<div class="padded stack">${h(People, { path: `/${bucket.name}/` })}</div>`),
-  linkPolicyCard(bucket.name, bucket.linkPolicy),
+  linkPolicyCard(bucket.name, bucket),
 ];
 
 /** @import { FunctionComponent } from "preact" */

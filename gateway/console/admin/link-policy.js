@@ -1,5 +1,5 @@
 // Who may create links, and what a link must have. A bucket and the cluster each have such a policy, and both hold.
-import { call } from "../lib/api.js";
+import { save } from "../lib/api.js";
 import { DAY_MS, exactDuration } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { field, select } from "../ui/forms.js";
@@ -7,6 +7,8 @@ import { formDialog } from "../ui/overlays.js";
 import { button, card } from "../ui/widgets.js";
 import { checkbox } from "./fields.js";
 import { settings } from "./parts.js";
+
+/** @typedef {dfs.Bucket | dfs.ClusterStatusResponse} Seen */
 
 /** @type {Record<dfs.LinkMakers, string>} */
 const MAKERS = {
@@ -19,8 +21,9 @@ const MAKERS = {
 /** @type {dfs.LinkPolicy} */
 const NO_POLICY = { makers: "LINK_MAKERS_UNSPECIFIED", maxLifetimeMs: "0", needsPassword: false };
 
-/** @param {string} bucket @param {dfs.LinkPolicy} policy */
-function edit(bucket, { makers, maxLifetimeMs, needsPassword }) {
+/** @param {string} bucket @param {Seen} seen */
+function edit(bucket, seen) {
+  const { makers, maxLifetimeMs, needsPassword } = seen.linkPolicy ?? NO_POLICY;
   const days = {
     type: "number",
     min: 0.01,
@@ -36,20 +39,20 @@ function edit(bucket, { makers, maxLifetimeMs, needsPassword }) {
       checkbox("Each link needs a password", "needsPassword", { defaultChecked: needsPassword }),
       html`<small>Links that exist stay as they are. End them under Shared.</small>`,
     ],
-    submit: (values) =>
-      call("SetLinkPolicy", {
-        bucket,
-        linkPolicy: {
-          makers: /** @type {dfs.LinkMakers} */ (values.makers),
-          maxLifetimeMs: String(Math.round(Number(values.days) * DAY_MS)),
-          needsPassword: Boolean(values.needsPassword),
-        },
-      }),
+    submit(values) {
+      const linkPolicy = {
+        makers: /** @type {dfs.LinkMakers} */ (values.makers),
+        maxLifetimeMs: String(Math.round(Number(values.days) * DAY_MS)),
+        needsPassword: Boolean(values.needsPassword),
+      };
+      return save("SetLinkPolicy", { bucket, linkPolicy }, seen);
+    },
   });
 }
 
-/** @param {string} bucket Empty: the cluster. @param {dfs.LinkPolicy} policy */
-export function linkPolicyCard(bucket, policy = NO_POLICY) {
+/** @param {string} bucket Empty: the cluster. @param {Seen} seen */
+export function linkPolicyCard(bucket, seen) {
+  const policy = seen.linkPolicy ?? NO_POLICY;
   const other = bucket ? "The cluster's rules can be stricter" : "A bucket's rules can be stricter";
   const rows = settings(
     ["Who may create links", other, MAKERS[policy.makers]],
@@ -63,6 +66,6 @@ export function linkPolicyCard(bucket, policy = NO_POLICY) {
   return card(
     "Rules for links",
     rows,
-    button("Change rules", () => edit(bucket, policy)),
+    button("Change rules", () => edit(bucket, seen)),
   );
 }

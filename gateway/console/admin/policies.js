@@ -1,5 +1,5 @@
 // IAM policies, and the users and groups that have them.
-import { account, call, ignoring } from "../lib/api.js";
+import { account, call, ignoring, save } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
@@ -7,7 +7,9 @@ import { field, select } from "../ui/forms.js";
 import { menuButton } from "../ui/menu.js";
 import { formDialog, openDialog, toast } from "../ui/overlays.js";
 import { button, card, emptyState, notice, table, userText, whenLoaded } from "../ui/widgets.js";
-import { namesField, namesOf, textArea } from "./fields.js";
+import { editAssignees } from "./assignees.js";
+import { effectsOf } from "./effects.js";
+import { textArea } from "./fields.js";
 import { symbol } from "./parts.js";
 import { reviewDialog } from "./review.js";
 
@@ -46,6 +48,12 @@ function editPolicy(all, old) {
   const owners = new Set([owner, ...all.filter((one) => !one.group && !one.managed).map(({ name }) => name)]);
   const holders = old ? holdersOf(old.name, all) : [];
   const look = { rows: 14, required: true, placeholder: JSON.stringify(EXAMPLE, null, 2) };
+  /** @param {Record<string, string>} values */
+  const change = (values) => ({
+    name: old?.name ?? values.name.trim(),
+    document: values.document,
+    owner: values.owner === owner ? "" : values.owner,
+  });
   /** @type {import("./review.js").ReviewOptions} */
   const options = {
     action: "Save",
@@ -60,47 +68,43 @@ function editPolicy(all, old) {
       html`<small>Allows reach only the owner's buckets, also later ones. Denies hold in all buckets.</small>`,
       textArea("Document", "document", old?.document ?? "", look),
     ],
-    review: () => [holders.length > 0 && `This changes the rights of ${some(holders)} at once.`],
+    review: async (values) =>
+      holders.length
+        ? [
+            `This changes the rights of ${some(holders)} at once.`,
+            ...(await effectsOf({ putIamPolicy: change(values) })),
+          ]
+        : [],
     async submit(values) {
-      const name = old?.name ?? values.name.trim();
+      const { name } = change(values);
       const now = await call("GetIamPolicy", { name }).catch(ignoring("not_found"));
       if (now && !old) throw new Error("a policy of this name exists: edit it, or choose another name");
       if (now?.document !== old?.document)
         throw new Error("the policy was changed meanwhile: copy your text, cancel, and look at it again");
-      const change = { name, document: values.document, owner: values.owner === owner ? "" : values.owner };
-      const { warnings } = await call("PutIamPolicy", change);
+      const { warnings } = await save("PutIamPolicy", change(values), old ?? all[0]);
       if (warnings.length) return () => openDialog(`Parts of ${name} have no effect`, warningNotices(warnings));
     },
   };
   reviewDialog(old ? `Edit ${old.name}` : "New policy", options, { wide: true });
 }
 
-/** Only what was changed is sent. @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
-function editHolders({ name, ownerName }, all) {
-  const chosen = holdersOf(name, all);
-  const hint = `They get what the policy allows in the buckets of ${ownerName}. A removal also ends its Denies.`;
-  const choices = all.map((principal) => principal.name);
-  formDialog(`Who has ${name}`, {
-    action: "Save",
-    fields: namesField("Users and groups", "holders", { choices, chosen, placeholder: "Add a user or group", hint }),
-    async submit(values) {
-      const wanted = namesOf(values, "holders");
-      // A removal must not wait for a mistyped name.
-      for (const holder of new Set([...chosen, ...wanted])) {
-        const attached = wanted.includes(holder);
-        if (attached !== chosen.includes(holder)) await call("AttachIamPolicy", { name, with: holder, attached });
-      }
-    },
+/** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
+const editHolders = ({ name, ownerName }, all) =>
+  editAssignees(`Who has ${name}`, { policyName: name }, all, {
+    label: "Users and groups",
+    choices: all.map((principal) => principal.name),
+    chosen: holdersOf(name, all),
+    placeholder: "Add a user or group",
+    hint: `They get what the policy allows in the buckets of ${ownerName}.`,
   });
-}
 
-/** @param {string} name */
-const removePolicy = (name) =>
-  formDialog(`Remove ${name}`, {
+/** @param {dfs.IamPolicyInfo} policy */
+const removePolicy = (policy) =>
+  formDialog(`Remove ${policy.name}`, {
     action: "Remove",
     danger: true,
     fields: html`<p>No copy of its document is kept. A policy that is attached cannot be removed.</p>`,
-    submit: () => call("DeleteIamPolicy", { name }),
+    submit: () => save("DeleteIamPolicy", { name: policy.name }, policy),
   });
 
 /** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
@@ -114,7 +118,7 @@ function policyMenu(policy, all) {
   return menuButton(`Actions for the policy ${name}`, () => [
     { label: "Edit", icon: "edit", act: edit },
     { label: "Users and groups", icon: "users", act: () => editHolders(policy, all) },
-    { label: "Remove", icon: "trash", danger: true, act: () => removePolicy(name) },
+    { label: "Remove", icon: "trash", danger: true, act: () => removePolicy(policy) },
   ]);
 }
 

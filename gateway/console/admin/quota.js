@@ -1,5 +1,5 @@
 // Usage and quotas, of buckets and of users.
-import { call } from "../lib/api.js";
+import { save } from "../lib/api.js";
 import { bytes } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { field } from "../ui/forms.js";
@@ -15,8 +15,9 @@ export function usageMeter(usage) {
   return html`<div class="usage">${bytes(stored)} of ${bytes(limit)}${meter("Quota used", stored, Number(limit))}</div>`;
 }
 
-/** @param {{bucket?: string, user?: string}} target @param {dfs.Quota | undefined} quota */
-export function editQuota(target, quota) {
+/** @param {{bucket?: string, user?: string}} target @param {dfs.Bucket | dfs.PrincipalInfo} seen */
+export function editQuota(target, seen) {
+  const quota = seen.usage?.quota;
   const number = { type: "number", min: 0, placeholder: "No limit" };
   formDialog(`Quota of ${target.bucket ?? target.user}`, {
     action: "Save",
@@ -29,7 +30,7 @@ export function editQuota(target, quota) {
         bytes: size ? String(Math.round(Number(size) * GIB)) : undefined,
         files: files ? String(Number(files)) : undefined,
       };
-      return call("SetQuota", { ...target, limits, clear: true });
+      return save("SetQuota", { ...target, limits, clear: true }, seen);
     },
   });
 }

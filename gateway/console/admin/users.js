@@ -61,7 +61,7 @@ function userItems(user, all) {
   const inviting = hasPassword ? "Reset password by link" : invitation ? "Invite again" : "Invite";
   return [
     { label: "Role, groups and status", icon: "edit", act: () => editUser(user, all) },
-    { label: "Quota", icon: "disk", act: () => editQuota({ user: name }, user.usage?.quota) },
+    { label: "Quota", icon: "disk", act: () => editQuota({ user: name }, user) },
     { label: "Keys", icon: "key", link: { href: href("keys", "", { user: name }) } },
     { label: "Audit log", icon: "audit", link: { href: href("audit", "", { user: name }) } },
     "-",
@@ -130,6 +130,6 @@ export function Users({ query: { q = "" } }) {
       (all) =>
         html`<div class="admin-table stack">${section(all, false)}${section(all, true)}<${Policies} all=${all} /></div>`,
     ),
-    status && linkPolicyCard("", status.linkPolicy),
+    status && linkPolicyCard("", status),
   ];
 }

@@ -84,6 +84,16 @@ export async function call(method, message) {
   return (await request(`/api/${method}`, post(message))).json();
 }
 
+/**
+ * A change that the server refuses if the setting has changed since `seen` was read.
+ * @template {keyof dfs.Methods} M
+ * @param {M} method
+ * @param {dfs.Methods[M][0]} message
+ * @param {{position: string}} seen The response that the form shows.
+ */
+export const save = (method, message, { position }) =>
+  call(method, { ...message, mutation: { unchangedSince: position } });
+
 /** @type {(values: Record<string, string | number | undefined>) => string} */
 export const queryString = (values) =>
   Object.entries(values)

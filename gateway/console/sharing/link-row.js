@@ -1,5 +1,5 @@
 // The row of an existing link, in the Share dialog and on the page Shared.
-import { account, call, isAdmin } from "../lib/api.js";
+import { account, call, isAdmin, save } from "../lib/api.js";
 import { bytes, count, DAY_MS, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { nameOf } from "../lib/route.js";
@@ -25,15 +25,15 @@ function usage({ upload, uses, maxUses }) {
 }
 
 /** @param {dfs.LinkInfo} link @param {dfs.NewLinkTerms} [terms] @returns {import("./items.js").Editing} */
-const editing = ({ linkId, path, details, expiresUnixMs }, terms) => ({
+const editing = ({ linkId, path, details, expiresUnixMs, position }, terms) => ({
   of: details?.label || nameOf(path),
   fields: [
     labelField(details?.label),
     select("Expires", "days", [["", `Unchanged: ${date(expiresUnixMs)}`], ...expiryChoices(terms)]),
   ],
   async run({ label, days }) {
-    await call("SetLink", { linkId, label: label.trim(), lifetimeMs: days ? String(lifetimeMs(days)) : undefined });
-    forgetLinks();
+    const change = { linkId, label: label.trim(), lifetimeMs: days ? String(lifetimeMs(days)) : undefined };
+    await save("SetLink", change, { position }).finally(forgetLinks);
   },
 });
 

@@ -1,13 +1,14 @@
 // Who has access to a bucket, folder or file and from where, and how that is changed.
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
-import { call } from "../lib/api.js";
+import { confirmEffects } from "../admin/effects.js";
+import { call, save } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { bucketOf, nameOf, parentOf } from "../lib/route.js";
 import { reloadViews, useLoad } from "../lib/state.js";
 import { form, select } from "../ui/forms.js";
 import { menuButton } from "../ui/menu.js";
-import { report, toast, undoToast } from "../ui/overlays.js";
+import { toast, undoToast } from "../ui/overlays.js";
 import { picker } from "../ui/picker.js";
 import { button, iconButton, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { covers } from "./exposure.js";
@@ -20,10 +21,17 @@ import { ALL_USERS, EVERYONE, granteeIcon, granteeName, roleEffect, roleName, ro
 /** @import { Choice } from "../ui/picker.js" */
 /** Of a folder or of a bucket. @typedef {dfs.Permission & {path: string}} Grant */
 
-/** @type {(path: string, name: string, actions: number) => Promise<unknown>} */
-export async function setAccess(path, name, actions) {
-  if (isBucket(path)) return call("ShareBucket", { bucket: bucketOf(path), with: name, actions });
-  const response = await call("ShareFolder", { path, with: name, actions });
+/** @type {(path: string, name: string, actions: number) => dfs.Methods["PreviewChange"][0]} */
+const accessChange = (path, name, actions) =>
+  isBucket(path)
+    ? { shareBucket: { bucket: bucketOf(path), with: name, actions } }
+    : { shareFolder: { path, with: name, actions } };
+
+/** `seen`: the list in which an existing grant was changed. @param {string} path @param {string} name @param {number} actions */
+export async function setAccess(path, name, actions, seen = { position: "0" }) {
+  const { shareBucket, shareFolder = {} } = accessChange(path, name, actions);
+  if (shareBucket) return save("ShareBucket", shareBucket, seen);
+  const response = await save("ShareFolder", shareFolder, seen);
   if (actions) await keepFolder(path);
   return response;
 }
@@ -44,16 +52,23 @@ async function currentAccess(path, name) {
 
 /** For those who manage the bucket, and so can undo it. @param {Grant} grant */
 export async function revoke({ path, name }) {
-  try {
+  await confirmEffects("Remove access", accessChange(path, name, 0), async () => {
     // The row can be older than the last change, and Undo must not give more than was removed.
     const actions = await currentAccess(path, name).catch(() => 0);
     await setAccess(path, name, 0);
     keepFocus();
     if (actions) undoToast("Access removed", () => setAccess(path, name, actions));
     else toast("Access removed");
-  } catch (error) {
-    toast(errorText(error), true);
-  }
+  }).catch((error) => toast(errorText(error), true));
+  reloadViews();
+}
+
+/** @param {Grant} grant @param {number} actions @param {{position: string}} seen */
+async function changeAccess({ path, name }, actions, seen) {
+  const run = () => setAccess(path, name, actions, seen).then(() => toast("Access changed"));
+  await confirmEffects("Change access", accessChange(path, name, actions), run).catch((error) =>
+    toast(errorText(error), true),
+  );
   reloadViews();
 }
 
@@ -127,9 +142,12 @@ function AddPerson({ path }) {
         choose(roles[0].actions);
         return ask({ name, actions });
       }
-      await setAccess(path, name, actions);
-      element.current?.querySelector("form")?.reset();
-      toast(`Shared with ${name.toLowerCase()}`);
+      // The name may have a grant already, which this lowers.
+      await confirmEffects("Change access", accessChange(path, name, actions), async () => {
+        await setAccess(path, name, actions);
+        element.current?.querySelector("form")?.reset();
+        toast(`Shared with ${name.toLowerCase()}`);
+      });
     },
   });
   /** @param {{target: HTMLInputElement}} event */
@@ -141,21 +159,22 @@ function AddPerson({ path }) {
     </div>`;
 }
 
-/** @param {Grant} grant */
-function roleMenu({ path, name, actions }) {
+/** @param {Grant} grant @param {{position: string}} seen */
+function roleMenu(grant, seen) {
+  const { path, name, actions } = grant;
   // More for an audience goes through the form, which asks first.
   if (isAudience(name)) return html`<span class="muted">${roleName(actions)}</span>`;
   const items = () =>
     rolesFor(isBucket(path)).map((role) => ({
       label: role.name,
       checked: role.actions === actions,
-      act: () => report(setAccess(path, name, role.actions), "Access changed"),
+      act: () => changeAccess(grant, role.actions, seen),
     }));
   return menuButton(roleName(actions), items, { labeled: true, kind: "quiet" });
 }
 
-/** @param {Grant} grant @param {string} path @param {(path: string) => void} [open] @returns {Item} */
-function personItem(grant, path, open) {
+/** @param {Grant} grant @param {string} path @param {dfs.Bucket} bucket @param {(path: string) => void} [open] @returns {Item} */
+function personItem(grant, path, bucket, open) {
   const isInherited = grant.path !== path && covers(grant.path, path);
   const isBelow = grant.path !== path && !isInherited;
   const origin = [isBucket(grant.path) ? "the bucket " : "the folder ", userText(nameOf(grant.path))];
@@ -175,7 +194,7 @@ function personItem(grant, path, open) {
     controls: isInherited
       ? html`<span class="muted">${roleName(grant.actions)}</span>`
       : [
-          roleMenu(grant),
+          roleMenu(grant, bucket),
           iconButton("close", `Remove ${grant.name}${isBelow ? ` from ${below}` : ""}`, () => revoke(grant)),
         ],
   };
@@ -202,7 +221,7 @@ export function People({ path, open }) {
     if (!bucket.usage)
       return html`<p class="muted">Ask ${userText(bucket.ownerName)}, who owns ${name}, to add people.</p>`;
     /** @param {(grant: Grant) => boolean} isWanted */
-    const items = (isWanted) => grants.filter(isWanted).map((grant) => personItem(grant, path, open));
+    const items = (isWanted) => grants.filter(isWanted).map((grant) => personItem(grant, path, bucket, open));
     return [
       bucket.public && notice("warn", "This bucket is public: it can be used without logging in."),
       path.endsWith("/") ? html`<${AddPerson} path=${path} />` : fileNote(path, open),

@@ -83,13 +83,16 @@ export function formDialog(title, options) {
   openDialog(title, form({ ...options, submit, cancel: closeDialog }));
 }
 
-/** For what is hard to undo. @param {{action: string, name: string, effect: string, command: string, run: () => unknown}} what */
-export function confirmByName({ action, name, effect, command, run }) {
+/**
+ * For what is hard to undo.
+ * @param {{action: string, name: string, effect: string, warnings?: Children, command: string, run: () => unknown}} what
+ */
+export function confirmByName({ action, name, effect, warnings, command, run }) {
   formDialog(`${action} ${name}`, {
     action,
     danger: true,
     fields: [
-      html`<p>${effect}</p>${command && html`<code>${shown(command)}</code>`}`,
+      html`<p>${effect}</p>${warnings}${command && html`<code>${shown(command)}</code>`}`,
       field(`Type ${shown(name)} to confirm`, "typed"),
     ],
     submit({ typed }) {

@@ -33,7 +33,7 @@ pub async fn handle(
     let json = &document.bytes;
     let max_bytes = match method.as_str() {
         "SetBucketAccess" | "SetBucketTags" | "SetCors" | "SetLifecycle" => MAX_CONSOLE_RULES_BYTES,
-        "PutIamPolicy" | "CreateS3KeyWithPolicy" => MAX_CONSOLE_RULES_BYTES,
+        "PutIamPolicy" | "CreateS3KeyWithPolicy" | "PreviewChange" => MAX_CONSOLE_RULES_BYTES,
         _ => MAX_CONSOLE_CALL_BYTES,
     };
     let response = match method.as_str() {

@@ -42,7 +42,12 @@ impl RelayedMethod {
         let response = match self.descriptor.input().get_field_by_name("mutation") {
             None => client.relay_read(&self.path, request.encode_to_vec().into()).await?,
             Some(field) => {
+                // The request id is the gateway's, because it is the gateway that retries.
+                let given =
+                    request.get_field(&field).as_message().map(DynamicMessage::transcode_to::<v1::Mutation>);
+                let unchanged_since = given.and_then(Result::ok).unwrap_or_default().unchanged_since;
                 let mut build = |mutation: v1::Mutation| {
+                    let mutation = v1::Mutation { unchanged_since, ..mutation };
                     request.clear_field(&field);
                     if let Value::Message(message) = request.get_field_mut(&field) {
                         message.transcode_from(&mutation).expect("the field is a Mutation");

@@ -1,5 +1,5 @@
 // The websites whose scripts may call a bucket.
-import { call } from "../../lib/api.js";
+import { call, save } from "../../lib/api.js";
 import { shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
@@ -44,7 +44,7 @@ export function Cors({ bucket: { name: bucket } }) {
     icon: "globe",
     about: "A rule lets the scripts of a website call this bucket over S3. It gives nobody a right to a file.",
     read,
-    write: (rules) => call("SetCors", { bucket, rules }),
+    write: (rules, seen) => save("SetCors", { bucket, rules }, seen),
     name: ({ id, origins }) => id || origins[0],
     describe: ({ origins, methods }) =>
       html`<strong>${userText(origins.join(", "))}</strong><p class="muted">${methods.join(", ")}</p>`,

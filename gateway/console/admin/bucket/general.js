@@ -1,5 +1,5 @@
 // Redundancy, history and usage of a bucket.
-import { call, isAdmin } from "../../lib/api.js";
+import { call, isAdmin, save } from "../../lib/api.js";
 import { bytes, count, DAY_MS, exactDuration, plural, policyName, sentenceCase, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
@@ -19,7 +19,8 @@ const VERSIONING = {
 };
 
 /** @param {dfs.Bucket} bucket */
-function editHistory({ name, keepMs, versioning, objectLock }) {
+function editHistory(bucket) {
+  const { name, keepMs, versioning, objectLock } = bucket;
   const other = versioning === "VERSIONING_ON" ? "VERSIONING_SUSPENDED" : "VERSIONING_ON";
   const days = { type: "number", min: 0, step: "any", required: true, defaultValue: Number(keepMs) / DAY_MS };
   /** @param {string} days */
@@ -46,12 +47,10 @@ function editHistory({ name, keepMs, versioning, objectLock }) {
         other === "VERSIONING_SUSPENDED" &&
         "The versions that exist stay. New ones are kept only for the trash retention after they are replaced or deleted.",
     ],
-    submit: ({ days, switched }) =>
-      call("SetBucket", {
-        name,
-        keepMs: inMs(days) === Number(keepMs) ? undefined : String(inMs(days)),
-        versioning: switched ? other : undefined,
-      }),
+    submit({ days, switched }) {
+      const changedMs = inMs(days) === Number(keepMs) ? undefined : String(inMs(days));
+      return save("SetBucket", { name, keepMs: changedMs, versioning: switched ? other : undefined }, bucket);
+    },
   });
 }
 
@@ -77,7 +76,8 @@ const CHOICES = ["2 copies", "3 copies", "4 copies", "2+1", "2+2", "4+2", "6+3",
 }));
 
 /** Shows the cluster's estimate before anything changes. @param {dfs.Bucket} bucket */
-function editRedundancy({ name, policy: now }) {
+function editRedundancy(bucket) {
+  const { name, policy: now } = bucket;
   formDialog(`Redundancy of ${name}`, {
     action: "Review",
     fields: picker("Copies or erasure code", "typed", {
@@ -101,14 +101,15 @@ function editRedundancy({ name, policy: now }) {
         isWeaker && notice("warn", `This survives fewer failures than ${policyName(now)}, also for the stored files.`),
         estimate?.warnings.map((warning) => notice("warn", sentenceCase(shown(warning)))),
       ];
-      const submit = () => call("SetBucket", { name, policy });
+      const submit = () => save("SetBucket", { name, policy }, bucket);
       formDialog(`Convert ${name}`, { action: "Convert", danger: isWeaker, fields, submit });
     },
   });
 }
 
 /** @param {dfs.Bucket} bucket */
-function editCompression({ name, compression }) {
+function editCompression(bucket) {
+  const { name, compression } = bucket;
   const isOn = compression === "COMPRESSION_ZSTD";
   const fields = isOn
     ? html`<p>New files are stored as they come. Those that are compressed stay so.</p>`
@@ -119,7 +120,7 @@ function editCompression({ name, compression }) {
           "Their sizes on disk then tell of their content, so do not use this for files that mix secrets with text that others choose. Programs of release 0.10 and older cannot read them.",
         ),
       ];
-  const submit = () => call("SetBucket", { name, compression: isOn ? "COMPRESSION_NONE" : "COMPRESSION_ZSTD" });
+  const submit = () => save("SetBucket", { name, compression: isOn ? "COMPRESSION_NONE" : "COMPRESSION_ZSTD" }, bucket);
   formDialog(`Compression of ${name}`, { action: isOn ? "Turn off" : "Turn on", fields, submit });
 }
 
@@ -183,8 +184,7 @@ export function General({ bucket }) {
     button("Delete bucket", () => askToDelete(name), { kind: "admin-destructive" }),
   ]);
   return [
-    usage &&
-      card("Usage", figures(usage), isAdmin() && button("Set quota", () => editQuota({ bucket: name }, usage.quota))),
+    usage && card("Usage", figures(usage), isAdmin() && button("Set quota", () => editQuota({ bucket: name }, bucket))),
     card("Trash and versions", history, usage && button("Change", () => editHistory(bucket))),
     card("Redundancy", redundancy, usage && button("Change", () => editRedundancy(bucket))),
     card("Compression", compression, usage && button("Change", () => editCompression(bucket))),

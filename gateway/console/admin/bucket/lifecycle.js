@@ -1,5 +1,5 @@
 // The rules by which a bucket deletes files, older versions and unfinished uploads.
-import { call } from "../../lib/api.js";
+import { call, save } from "../../lib/api.js";
 import { exactDuration } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
@@ -70,7 +70,7 @@ export function Lifecycle({ bucket }) {
     icon: "clock",
     about: "A rule deletes files, older versions or unfinished uploads after a number of days.",
     read,
-    write: (rules) => call("SetLifecycle", { bucket: bucket.name, rules }),
+    write: (rules, seen) => save("SetLifecycle", { bucket: bucket.name, rules }, seen),
     name: ({ id }) => id,
     describe: (rule) => html`
       <strong>${userText(rule.id)}</strong> ${rule.disabled && badge("Paused")}<p class="muted">${sentence(rule)}</p>`,

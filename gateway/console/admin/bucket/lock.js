@@ -1,5 +1,5 @@
 // Object Lock, and the retention that new versions get.
-import { call } from "../../lib/api.js";
+import { save } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
@@ -19,7 +19,8 @@ const MODES = {
 const period = ({ days = 0, years }) => (years ? plural(years, "year") : plural(days, "day"));
 
 /** @param {dfs.Bucket} bucket */
-function editLock({ name, objectLock: old }) {
+function editLock(bucket) {
+  const { name, objectLock: old } = bucket;
   const length = { type: "number", min: 1, defaultValue: old?.years || old?.days || "" };
   /** @type {[string, string][]} */
   const units = [
@@ -43,7 +44,11 @@ function editLock({ name, objectLock: old }) {
       ];
     },
     submit: (values) =>
-      call("SetBucket", { name, objectLock: lockOf(values, old), versioning: old ? undefined : "VERSIONING_ON" }),
+      save(
+        "SetBucket",
+        { name, objectLock: lockOf(values, old), versioning: old ? undefined : "VERSIONING_ON" },
+        bucket,
+      ),
   });
 }
 

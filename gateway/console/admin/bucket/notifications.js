@@ -1,5 +1,5 @@
 // The webhooks that are told of changes in a bucket.
-import { call, isAdmin } from "../../lib/api.js";
+import { call, isAdmin, save } from "../../lib/api.js";
 import { reworded } from "../../lib/errors.js";
 import { capitalized, date, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
@@ -76,7 +76,7 @@ export function Notifications({ bucket: { name: bucket } }) {
     about: targets.length ? "A rule tells a webhook when files change." : noTarget,
     isClosed: !targets.length,
     read,
-    write: (rules) => call("SetNotifications", { bucket, rules }),
+    write: (rules, seen) => save("SetNotifications", { bucket, rules }, seen),
     name: ({ id, target }) => id || target,
     describe: (rule) => describe(rule, queues),
     blank: { id: "", target: "", events: ["s3:ObjectCreated:*"], prefix: "", suffix: "", arn: "" },

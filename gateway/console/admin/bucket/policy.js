@@ -1,9 +1,10 @@
 // The policy of a bucket, and its public access block.
-import { call } from "../../lib/api.js";
+import { call, save } from "../../lib/api.js";
 import { html } from "../../lib/html.js";
 import { href } from "../../lib/route.js";
 import { useLoad } from "../../lib/state.js";
 import { badge, button, card, emptyState, notice, whenLoaded } from "../../ui/widgets.js";
+import { effectsOf } from "../effects.js";
 import { checkbox, textArea } from "../fields.js";
 import { settings, symbol } from "../parts.js";
 import { reviewDialog } from "../review.js";
@@ -34,9 +35,10 @@ function editBlock(name, old) {
     ],
     async submit(values) {
       // Only what was changed, so that a block which somebody else has set meanwhile stays.
-      const block = { ...(await read(name, BLOCK)).block };
+      const seen = await read(name, BLOCK);
+      const block = { ...seen.block };
       for (const [flag] of BLOCKS) if (!!values[flag] !== !!old?.[flag]) block[flag] = !!values[flag];
-      await call("SetBucketAccess", { name, setting: BLOCK, block });
+      await save("SetBucketAccess", { name, setting: BLOCK, block }, seen);
     },
   });
 }
@@ -50,18 +52,22 @@ function editPolicy(name, old) {
     Resource: `arn:aws:s3:::${name}/reports/*`,
   };
   const look = { rows: 14, placeholder: JSON.stringify({ Statement: [example] }, null, 2) };
+  /** @type {(policy: string) => dfs.Methods["SetBucketAccess"][0]} */
+  const change = (policy) => ({ name, setting: POLICY, policy: policy.trim() && policy });
   /** @type {import("../review.js").ReviewOptions} */
   const options = {
     action: "Save",
     fields: textArea("Policy", "policy", old, look, "JSON, as for S3. Leave it empty to remove the policy."),
-    review: ({ policy }) => [
+    review: async ({ policy }) => [
       !!old && !policy.trim() && "The policy is removed, and no copy of it is kept.",
       ...policyChanges(old, policy),
+      ...(await effectsOf({ setBucketAccess: change(policy) })),
     ],
     async submit({ policy }) {
-      if ((await read(name, POLICY)).policy !== old)
+      const seen = await read(name, POLICY);
+      if (seen.policy !== old)
         throw new Error("the policy was changed meanwhile: copy your text, cancel, and look at it again");
-      await call("SetBucketAccess", { name, setting: POLICY, policy: policy.trim() && policy });
+      await save("SetBucketAccess", change(policy), seen);
     },
   };
   reviewDialog(`Policy of ${name}`, options, { wide: true });

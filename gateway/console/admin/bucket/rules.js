@@ -14,8 +14,8 @@ import { reviewDialog } from "../review.js";
  * @property {import("../../ui/icons.js").IconName} icon
  * @property {string} about Shown while there are none.
  * @property {boolean} [isClosed] None can be added.
- * @property {() => Promise<{rules: R[]}>} read
- * @property {(rules: R[]) => Promise<unknown>} write
+ * @property {() => Promise<{rules: R[], position: string}>} read
+ * @property {(rules: R[], seen: {position: string}) => Promise<unknown>} write
  * @property {(rule: R) => string} name
  * @property {(rule: R) => Children} describe
  * @property {R} blank
@@ -29,10 +29,11 @@ import { reviewDialog } from "../review.js";
  * @template R @param {RuleKind<R>} kind @param {R | null} old @param {R[]} replacement
  */
 async function replaceRule(kind, old, ...replacement) {
-  const { rules } = await kind.read();
+  const seen = await kind.read();
+  const { rules } = seen;
   const at = old ? rules.findIndex((rule) => JSON.stringify(rule) === JSON.stringify(old)) : rules.length;
   if (at < 0) throw new Error(`this ${kind.noun} was changed or removed meanwhile: cancel, and look at it again`);
-  await kind.write(rules.toSpliced(at, old ? 1 : 0, ...replacement));
+  await kind.write(rules.toSpliced(at, old ? 1 : 0, ...replacement), seen);
 }
 
 /** @template R @param {RuleKind<R>} kind @param {R | null} old */
