@@ -13,11 +13,11 @@ use crate::rows::heads::Heads;
 use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, Tail};
-use crate::rules::features::{RELEASE_0_5, RELEASE_0_10, RELEASE_0_12};
+use crate::rules::features::{RELEASE_0_5, RELEASE_0_10, RELEASE_0_12, RELEASE_0_13};
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::usage::{self, Content, Part};
 use crate::rules::versions::{self, current_version, drop_version, file_of, head_for, kept_as};
-use crate::rules::{buckets, imports, locks, lower, trash, version_times, versioning};
+use crate::rules::{buckets, imports, links, locks, lower, trash, version_times, versioning};
 
 pub(super) fn check(c: &v1::DeleteFile) -> Check {
     forms::id(&c.bucket_id, "bucket id")?;
@@ -198,6 +198,13 @@ fn drop_one(
     } else {
         bring_back(ctx, bucket_id, &c.key, head, file_id, version)?;
         drop_version(ctx, file_id, version)?;
+    }
+    if ctx.feature_level()? >= RELEASE_0_13
+        && let Some(older) = versions::head(ctx, bucket_id, &c.key)?.filter(|now| now.version < head.version)
+    {
+        let mut file = ctx.must_get::<Files>(&file_id)?;
+        links::withdraw_later(ctx, &mut file, older.version)?;
+        ctx.put::<Files>(&file_id, &file);
     }
     Ok(v1::CommandResult {
         file_id: head.file_id.clone(),

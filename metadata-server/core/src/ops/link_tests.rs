@@ -11,7 +11,9 @@ use super::access_list_tests::Case;
 use crate::authz::{AccessRequest, Action, Actions, Viewer, authorize};
 use crate::query;
 use crate::rights::Operation;
-use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_7, RELEASE_0_8};
+use crate::rules::features::{
+    RELEASE_0_4, RELEASE_0_5, RELEASE_0_7, RELEASE_0_8, RELEASE_0_12, RELEASE_0_13,
+};
 use crate::testing::*;
 
 /// Ann has the bucket photos with the files a and sub/b. Bob may read it.
@@ -203,6 +205,54 @@ fn from_level_8_on_a_link_gives_no_version_before_the_shared_one() {
         world.ok(ann, delete_version(&photos, "a", shared.version));
         assert_eq!(reads(&world, ann, &link, "/photos/a"), expected);
     }
+}
+
+/// The shared version was deleted by its id, and the link served what another user uploaded later.
+#[test]
+fn from_level_13_on_a_link_ends_with_its_version() {
+    for versioning in [Versioning::Unspecified, Versioning::On] {
+        for (level, expected) in [(RELEASE_0_12, Ok(())), (RELEASE_0_13, Err(ErrorCode::Unauthenticated))] {
+            let mut world = World::at_level(level);
+            let ann = world.user("ann");
+            let photos = world.ok(ann, bucket("photos", 3, 1000)).created_id;
+            let set =
+                v1::SetBucket { name: "photos".into(), versioning: versioning.into(), ..Default::default() };
+            world.ok(ann, Kind::SetBucket(set));
+            let share = |world: &mut World| {
+                let version = world.ok(ann, put_inline(&photos, "a", b"offer")).version;
+                let link = link(world, &photos, "a");
+                world.ok(ann, Kind::PutLink(link.clone()));
+                (link, version)
+            };
+            let (mut kept, mut ended) = (Vec::new(), Vec::new());
+            for _ in 0..3 {
+                kept.push(share(&mut world).0);
+                let (link, version) = share(&mut world);
+                world.ok(ann, delete_version(&photos, "a", version));
+                ended.push(link);
+            }
+            world.ok(ann, put_inline(&photos, "a", b"secret"));
+            for (kept, ended) in kept.iter().zip(&ended) {
+                assert_eq!(reads(&world, ann, kept, "/photos/a"), Ok(()));
+                assert_eq!(reads(&world, ann, ended, "/photos/a"), expected);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_link_whose_version_went_before_level_13_does_not_come_back() {
+    let mut world = World::at_level(RELEASE_0_12);
+    let ann = world.user("ann");
+    let photos = world.ok(ann, bucket("photos", 3, 1000)).created_id;
+    world.ok(ann, put_inline(&photos, "a", b"draft"));
+    let shared = world.ok(ann, put_inline(&photos, "a", b"offer"));
+    let link = link(&world, &photos, "a");
+    world.ok(ann, Kind::PutLink(link.clone()));
+    world.ok(ann, delete_version(&photos, "a", shared.version));
+    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.ok(ann, put_inline(&photos, "a", b"secret"));
+    assert_eq!(reads(&world, ann, &link, "/photos/a"), Err(ErrorCode::Unauthenticated));
 }
 
 /// Who may read a file only because of its access list can share it, as long as that is so.

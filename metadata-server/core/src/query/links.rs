@@ -18,7 +18,7 @@ use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::versions::{Newest, Versions};
 use crate::rules::features::{self, RELEASE_0_9};
 use crate::rules::forms;
-use crate::rules::links::{bound_to, is_over, is_revoked, is_used_up, logs_in};
+use crate::rules::links::{bound_to, is_over, is_revoked, is_used_up, is_withdrawn, logs_in};
 use crate::rules::versions::file_of;
 
 pub fn link(kv: &dyn KvRead, id: CredentialId) -> Result<Option<v1::LinkRow>, DfsError> {
@@ -166,7 +166,7 @@ pub fn link_is_suspended(kv: &dyn KvRead, id: CredentialId, row: &v1::LinkRow) -
         return Ok(false);
     }
     let file = rows::get::<Files>(kv, &FileId::from_slice(&row.file_id)?)?;
-    Ok(file.is_some_and(|file| file.since <= row.position)
+    Ok(file.is_some_and(|file| !is_withdrawn(row, &file))
         && !is_over(row, &super::clock(kv)?)
         && !is_revoked(kv, PrincipalId::from_slice(&row.principal_id)?, row)?)
 }

@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_LINKS};
 use dfs_types::{BucketId, CredentialId, PrincipalId};
 
-use super::features::RELEASE_0_9;
+use super::features::{RELEASE_0_9, RELEASE_0_13};
 use super::forms::{self, Check, invalid};
 use super::{bound_links, credentials, identities, usage, versions};
 use crate::authz::has_expired;
@@ -18,6 +18,9 @@ use crate::rows::links::{LinkTombstones, Links, LinksByOwner};
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError, Tail};
 
+/// Beyond this the two oldest gaps of a file become one, which also ends the links to the versions between them.
+const MAX_VERSION_GAPS: usize = 32;
+
 pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
     let (expires_ms, expires_unix_ms) = (row.expires_ms, row.expires_unix_ms);
     has_expired(&v1::CredentialRow { expires_ms, expires_unix_ms, ..Default::default() }, clock)
@@ -27,13 +30,36 @@ pub(crate) fn is_over(row: &v1::LinkRow, clock: &v1::ClockRow) -> bool {
 ///
 /// Another file may have taken the name. A file that is put after the shared one was deleted has the same id, because it
 /// continues the history, so `since` tells them apart. And if the shared version is deleted, an older one becomes current.
+/// The link has ended then, whatever the file gets later.
 pub(crate) fn has_lapsed(kv: &dyn KvRead, bucket: BucketId, row: &v1::LinkRow) -> Result<bool, RowError> {
     let head = rows::get::<Heads>(kv, &(bucket, Tail(row.key.clone())))?;
     let Some(head) = head.filter(|head| head.file_id == row.file_id && head.version >= row.version) else {
         return Ok(true);
     };
     let file = rows::get::<Files>(kv, &versions::file_of(&head)?)?;
-    Ok(row.save_version != 0 || file.is_none_or(|file| file.since > row.position))
+    Ok(row.save_version != 0 || file.is_none_or(|file| is_withdrawn(row, &file)))
+}
+
+/// Whether the file has lost what the link shared, so that the link cannot come back.
+pub(crate) fn is_withdrawn(row: &v1::LinkRow, file: &v1::FileRow) -> bool {
+    file.since > row.position
+        || file.withdrawn.iter().any(|gap| gap.after < row.version && row.version < gap.before)
+}
+
+/// Ends the links to the versions behind `current`, which are all deleted. The caller writes the row.
+///
+/// The file keeps this, because old links have no index by key, and a link stays behind when its file is renamed.
+pub(crate) fn withdraw_later(ctx: &Ctx<'_>, file: &mut v1::FileRow, current: u64) -> Result<(), RowError> {
+    if ctx.feature_level()? < RELEASE_0_13 {
+        return Ok(());
+    }
+    file.withdrawn.retain(|gap| gap.after < current);
+    file.withdrawn.push(v1::VersionGap { after: current, before: ctx.position });
+    if file.withdrawn.len() > MAX_VERSION_GAPS {
+        let oldest = file.withdrawn.remove(0);
+        file.withdrawn[0].after = oldest.after;
+    }
+    Ok(())
 }
 
 /// The credential with which a link ends.
