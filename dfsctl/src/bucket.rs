@@ -74,7 +74,7 @@ enum BucketCommand {
         #[arg(long, requires = "owner")]
         allow_shared: bool,
         /// Publish each file that the bucket gets from now on, so that everybody can read it by its CID. The profile says how
-        /// content becomes blocks. `none` ends that, and what is published stays so
+        /// content becomes blocks. Hidden files, such as .env, are left out. `none` ends that, and what is published stays so
         #[arg(long, value_name = "PROFILE", value_parser = profiles_or_none())]
         publish: Option<v1::DagProfile>,
         /// Change nothing: show the space that --copies or --erasure would take, and the failures that the bucket would survive
@@ -358,6 +358,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             let mut bucket = client.set_bucket(&name, options).await?;
             if let Some(handover) = handover {
                 handover.name_losers(&client, &bucket, context).await;
+            }
+            if publish.is_some_and(|profile| profile != v1::DagProfile::Unspecified) {
+                context.output.note("hidden files and folders, such as .env, are left out: `dfsctl ipfs publish --hidden` publishes them");
             }
             if stops_rising {
                 context.output.note(format!(

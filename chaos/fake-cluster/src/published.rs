@@ -103,6 +103,9 @@ impl State {
 
     /// Ends what has a root, or else what is published of a file, or in a folder. A folder names the files below its path.
     pub fn unpublish(&mut self, request: &UnpublishRequest) -> UnpublishResponse {
+        if request.replaced_by != 0 {
+            return self.replace(request.replaced_by);
+        }
         let folder = format!("{}/", request.path.trim_end_matches('/'));
         let (mut count, mut folders, mut remaining) = (0, Vec::new(), Vec::new());
         for published in &mut self.published {
@@ -133,6 +136,24 @@ impl State {
             }
         }
         UnpublishResponse { count, remaining, follows_blocks: true, ..Default::default() }
+    }
+
+    /// Ends the earlier publications of the same path. The files of a folder stay.
+    fn replace(&mut self, publication: u64) -> UnpublishResponse {
+        let (earlier, later) = self.published.split_at_mut(publication as usize - 1);
+        let (new, mut replaced) = (&later[0].info, Vec::new());
+        for old in earlier.iter_mut().filter(|old| !old.ended && old.info.path == new.path) {
+            if new.folder || old.info.version < new.version {
+                old.ended = true;
+                replaced.push(old.info.clone());
+            }
+        }
+        UnpublishResponse {
+            count: replaced.len() as u64,
+            replaced,
+            follows_blocks: true,
+            ..Default::default()
+        }
     }
 
     /// Pages of five.

@@ -1,7 +1,7 @@
 //! Ends publications, and finds what keeps their content public. The same content can be published at several paths, also by a
 //! pin, and its CID works as long as one of them is left.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_proto::v1;
 use dfs_types::ErrorCode;
@@ -42,6 +42,22 @@ impl Client {
     pub async fn unpublish_root(&self, root: &[u8]) -> Result<(u64, StillPublished)> {
         let request = v1::UnpublishRequest { root: root.to_vec().into(), ..Default::default() };
         self.unpublish_and_search(request, [root.to_vec()].into()).await
+    }
+
+    /// Ends the earlier publications of the path of `new`, so that their CIDs no longer serve the replaced content. Returns those
+    /// whose CIDs have stopped here, as far as the caller may list them.
+    pub async fn unpublish_replaced(&self, new: &v1::PublicationInfo) -> Result<Vec<v1::PublicationInfo>> {
+        let mut request = v1::UnpublishRequest { replaced_by: new.publication, ..Default::default() };
+        let mut replaced = BTreeMap::new();
+        loop {
+            let done = self.unpublish(request.clone()).await?;
+            let others = done.replaced.into_iter().filter(|old| old.root != new.root);
+            replaced.extend(others.map(|old| (old.root.clone(), old)));
+            if !done.more {
+                return Ok(replaced.into_values().collect());
+            }
+            request.after = done.searched_to;
+        }
     }
 
     async fn unpublish_and_search(
@@ -90,7 +106,11 @@ impl Client {
     pub async fn still_published(&self, roots: BTreeSet<Vec<u8>>) -> StillPublished {
         let mut still = StillPublished::default();
         let search = |root: Vec<u8>| {
-            self.all_publications(v1::ListPublicationsRequest { root: root.into(), ..Default::default() })
+            self.all_publications(v1::ListPublicationsRequest {
+                root: root.into(),
+                follow_renames: true,
+                ..Default::default()
+            })
         };
         let mut responses = stream::iter(roots).map(search).buffered(CONCURRENT_SEARCHES);
         while let Some(response) = responses.next().await {

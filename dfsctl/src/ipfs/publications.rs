@@ -28,7 +28,7 @@ pub(crate) async fn run(args: PublicationsArgs, context: &Context) -> Result<(),
     };
     let mut found = Vec::new();
     for prefix in prefixes {
-        let request = ListPublicationsRequest { prefix, ..Default::default() };
+        let request = ListPublicationsRequest { prefix, follow_renames: true, ..Default::default() };
         match client.all_publications(request).await {
             Ok(mut publications) => found.append(&mut publications),
             // Somebody has shared the bucket, but not the names in it. To this user it looks as if there were none.
@@ -70,6 +70,7 @@ pub(super) fn publication_json(publication: &PublicationInfo) -> Value {
     json!({
         "cid": published_cid(publication).as_ref().map(Cid::to_string),
         "path": format!("dfs:/{}", publication.path),
+        "published_as": (!publication.published_as.is_empty()).then(|| format!("dfs:/{}", publication.published_as)),
         "folder": publication.folder,
         "version": (!publication.folder).then_some(publication.version),
         "profile": DagProfile::try_from(publication.profile).unwrap_or_default().word(),

@@ -1,9 +1,9 @@
 //! `dfsctl ipfs publish` and `dfsctl ipfs unpublish`.
 
-use dfs_client::v1::ListPublicationsRequest;
+use dfs_client::v1::{ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, Progress, StillPublished};
 use dfsctl_kit::held_revocation;
-use ipfs_content::{Cid, Profile, publish_file, publish_folder};
+use ipfs_content::{Cid, HiddenFiles, LeftOut, Profile, publish_file, publish_folder_with};
 use ipfs_format::digest_of;
 use serde_json::json;
 
@@ -20,7 +20,7 @@ const MOST_PRINTED: usize = 20;
 /// Publish a file or a folder that is in the cluster, and print its CID
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  dfsctl ipfs publish dfs://photos/cat.jpg\n  dfsctl ipfs publish dfs://nft/metadata/\n  dfsctl ipfs publish --profile unixfs-v1-2025 dfs://photos/film.mkv\n\nEverybody who knows or guesses the CID can read the content. If the file changes, the CID still stands for the old content, as\nlong as the bucket keeps that. `dfsctl ipfs add` stores files and publishes them at once, and `dfsctl bucket set --publish` does so\nwith all files that a bucket gets."
+    after_help = "Examples:\n  dfsctl ipfs publish dfs://photos/cat.jpg\n  dfsctl ipfs publish dfs://nft/metadata/\n  dfsctl ipfs publish --profile unixfs-v1-2025 dfs://photos/film.mkv\n\nEverybody who knows or guesses the CID can read the content. If the file changes, the CID stands for the old content until\nyou publish the path again. `dfsctl ipfs add` stores files and publishes them at once, and `dfsctl bucket set --publish` does so\nwith the files that a bucket gets."
 )]
 pub(crate) struct PublishArgs {
     /// dfs://BUCKET/KEY of a file or a folder
@@ -29,9 +29,15 @@ pub(crate) struct PublishArgs {
     /// How content becomes blocks. The same content has another CID in each profile
     #[arg(long, value_name = "PROFILE", value_parser = profiles(), default_value = "unixfs-v0-2015")]
     profile: Profile,
-    /// Publish this version of the file instead of the current one
+    /// Publish this version of the file instead of the current one. The CIDs of other versions stay
     #[arg(long, value_name = "VERSION")]
     version: Option<u64>,
+    /// Also publish the hidden files in a folder, whose names begin with a dot
+    #[arg(long, short = 'H')]
+    hidden: bool,
+    /// Keep serving the earlier CIDs of this path, with their old content
+    #[arg(long)]
+    keep_old: bool,
 }
 
 /// Stop publishing a file or a folder
@@ -57,7 +63,7 @@ pub(crate) async fn publish(args: PublishArgs, context: &Context) -> Result<(), 
         || (args.version.is_none()
             && !is_file(&client, &address).await?
             && is_directory(&client, &address).await?);
-    let published = if is_folder {
+    let (published, left_out) = if is_folder {
         if args.version.is_some() {
             return Err(CliError::usage("a folder has no versions: leave out --version"));
         }
@@ -66,9 +72,13 @@ pub(crate) async fn publish(args: PublishArgs, context: &Context) -> Result<(), 
             progress.add_done(bytes);
             (0..files).for_each(|_| progress.add_file());
         };
-        let published = publish_folder(&client, &address.folder(), args.profile, count).await;
+        let hidden = if args.hidden { HiddenFiles::Publish } else { HiddenFiles::LeaveOut };
+        let published = publish_folder_with(&client, &address.folder(), args.profile, hidden, count).await;
         drop(bar);
-        published?
+        published.map_err(|error| match error.reason() == "only_hidden_files" {
+            true => CliError::from(error).with_hint("--hidden publishes them"),
+            false => error.into(),
+        })?
     } else {
         let bar = Bar::follow(context.output, &progress, None);
         let mut file = FileRef::from(&address.file()?);
@@ -77,14 +87,62 @@ pub(crate) async fn publish(args: PublishArgs, context: &Context) -> Result<(), 
         }
         let published = publish_file(&client, file, args.profile, |bytes| progress.add_done(bytes)).await;
         drop(bar);
-        explained(&client, &address, published, "name it with a slash at its end").await?
+        (
+            explained(&client, &address, published, "name it with a slash at its end").await?,
+            LeftOut::default(),
+        )
     };
-    let value = publication_json(&published);
+    let keeps_old = args.keep_old || args.version.is_some();
+    let replaced = if keeps_old { Vec::new() } else { replace(&client, &published, context).await? };
+    let mut value = publication_json(&published);
+    value["hidden_left_out"] = left_out.count.into();
+    value["replaced"] = replaced.into();
+    note_left_out(&left_out, context.output);
     context
         .output
         .result(&value, || published_cid(&published).as_ref().map(Cid::to_string).unwrap_or_default())?;
     context.output.note(NOW_PUBLIC);
     Ok(())
+}
+
+/// Ends the earlier CIDs of the path of `new`. Names and returns them.
+pub(super) async fn replace(
+    client: &Client,
+    new: &PublicationInfo,
+    context: &Context,
+) -> Result<Vec<String>, CliError> {
+    let replaced = client.unpublish_replaced(new).await.map_err(|error| {
+        CliError::from(
+            error.context("the new content is published, but the earlier CIDs may still be served"),
+        )
+        .with_hint("run the same command again")
+    })?;
+    if replaced.is_empty() {
+        return Ok(Vec::new());
+    }
+    let cids: Vec<String> = replaced.iter().filter_map(published_cid).map(|cid| cid.to_string()).collect();
+    for cid in cids.iter().take(MOST_PRINTED) {
+        context.output.note(format!("ended the earlier CID {cid}"));
+    }
+    if cids.len() > MOST_PRINTED {
+        context.output.note(format!("ended {} more earlier CIDs", cids.len() - MOST_PRINTED));
+    }
+    held_revocation::warn_during_rollback(client, context.output).await;
+    let roots = replaced.iter().map(|old| old.root.to_vec()).collect();
+    print_still_published(&client.still_published(roots).await, context.output);
+    pin::note_unpublished(client, std::slice::from_ref(&new.path), context).await;
+    Ok(cids)
+}
+
+pub(super) fn note_left_out(left_out: &LeftOut, output: Output) {
+    if left_out.count > 0 {
+        let more = left_out.count - left_out.paths.len() as u64;
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        let paths = format::printable(&left_out.paths.join(", "));
+        output.note(format!(
+            "hidden files and folders are left out: {paths}{more}. --hidden publishes them too"
+        ));
+    }
 }
 
 /// Whether there is a file with this name. A folder can have the same one.

@@ -35,7 +35,13 @@ pub(crate) async fn run(content: &str, context: &Context) -> Result<(), CliError
     let mut published = match digest_of(&cid) {
         Some(digest) => {
             let root = digest.to_vec().into();
-            client.all_publications(ListPublicationsRequest { root, ..Default::default() }).await?
+            client
+                .all_publications(ListPublicationsRequest {
+                    root,
+                    follow_renames: true,
+                    ..Default::default()
+                })
+                .await?
         }
         None => Vec::new(),
     };

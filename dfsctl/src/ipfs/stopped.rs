@@ -132,7 +132,8 @@ fn cid_of(publication: &PublicationInfo) -> String {
 fn command(publication: &PublicationInfo, version: Option<u64>) -> String {
     let profile = Profile::from_number(publication.profile).filter(|profile| *profile != Profile::default());
     let profile = profile.map(|profile| format!("--profile {} ", profile.name())).unwrap_or_default();
-    let version = version.map(|version| format!("--version {version} ")).unwrap_or_default();
+    // Either option spares the CIDs that the other commands bring back.
+    let version = version.map_or_else(|| "--keep-old ".to_owned(), |version| format!("--version {version} "));
     let path = format::printable(&quoted(&format!("dfs:/{}", publication.path)));
     format!("dfsctl ipfs publish {profile}{version}{path}")
 }

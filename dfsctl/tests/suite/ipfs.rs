@@ -67,7 +67,11 @@ async fn what_was_added_before_is_not_stored_again() {
     assert_eq!((&second["roots"], versions(&shell)), (&first["roots"], stored.clone()));
 
     shell.write("site/1.json", b"{ \"a\":2 }\n");
-    let third = shell.json(&add).await;
+    let refused = shell.run(&add).await;
+    let said = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && said.contains(cid(&first)) && said.contains("--replace"), "{said}");
+    assert_eq!(versions(&shell), stored);
+    let third = shell.json(&[&add[..], &["--keep-old"]].concat()).await;
     let changed = versions(&shell);
     assert_ne!(cid(&third), cid(&first));
     assert_ne!(changed["/bucket/site/1.json"], stored["/bucket/site/1.json"]);

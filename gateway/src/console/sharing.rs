@@ -1,5 +1,8 @@
 //! Share links and publications. The SDK computes a part of each, so they cannot be relayed.
 
+use std::cmp::Reverse;
+use std::collections::HashSet;
+
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{FileInfo, LinkDetails, ListPublicationsRequest, PublicationInfo, UploadLimits};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
@@ -7,7 +10,8 @@ use dfs_types::Step;
 use dfs_types::limits::{GIB, PUBLISHING_BYTES};
 use dfs_types::path::split_path;
 use futures::{StreamExt as _, TryStreamExt as _};
-use ipfs_content::{Profile, publish_file, publish_folder};
+use ipfs_content::{HiddenFiles, LeftOut, Profile, publish_file, publish_folder_with};
+use ipfs_format::hidden_part;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Semaphore;
@@ -55,6 +59,25 @@ pub struct PathForm {
     path: String,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct PublishForm {
+    path: String,
+    #[serde(default)]
+    hidden: bool,
+    #[serde(default)]
+    keep_old: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct UnpublishForm {
+    path: String,
+    /// The newest CID stays.
+    #[serde(default)]
+    only_old: bool,
+}
+
 pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
     let LinkForm { path, lifetime_ms, password, max_uses, upload, allow_shared, details } = form;
     let DetailsForm { label, title, shows_maker, asks_name } = details;
@@ -88,12 +111,14 @@ pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> R
     }))
 }
 
-pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathForm) -> Result<Value> {
+pub async fn publish(turn: &Semaphore, client: &Client, form: PublishForm) -> Result<Value> {
+    let PublishForm { path, hidden, keep_old } = form;
+    let hidden = if hidden { HiddenFiles::Publish } else { HiddenFiles::LeaveOut };
     let busy =
         |_| DfsError::new(ErrorCode::Overloaded, "this gateway is publishing something else: retry later");
     let _turn = turn.try_acquire().map_err(busy)?;
     let client = client.with_memory_bytes(PUBLISHING_BYTES);
-    let files = files(&client, &path).await?;
+    let files = files(&client, &path, hidden).await?;
     if files.len() > MAX_CONSOLE_PUBLISH_FILES
         || files.iter().map(|file| file.size).sum::<u64>() > MAX_CONSOLE_PUBLISH_BYTES
     {
@@ -106,15 +131,32 @@ pub async fn publish(turn: &Semaphore, client: &Client, PathForm { path }: PathF
         return Err(error.with_remedy(remedy, [Step::new("use_dfsctl", &[])]));
     }
     // The client reads within the memory that all callers of the gateway share.
-    let published = match path.ends_with('/') {
-        true => publish_folder(&client, &path, Profile::default(), |_, _| {}).await?,
-        false => publish_file(&client, FileRef::from(path), Profile::default(), |_| {}).await?,
+    let (published, left_out) = match path.ends_with('/') {
+        true => publish_folder_with(&client, &path, Profile::default(), hidden, |_, _| {}).await?,
+        false => (
+            publish_file(&client, FileRef::from(path), Profile::default(), |_| {}).await?,
+            LeftOut::default(),
+        ),
     };
-    Ok(json!({ "cid": cid(&published) }))
+    let replaced = if keep_old { Vec::new() } else { client.unpublish_replaced(&published).await? };
+    Ok(json!({
+        "cid": cid(&published),
+        "replaced": replaced.iter().filter_map(cid).collect::<Vec<_>>(),
+        "leftOut": { "count": left_out.count, "paths": left_out.paths },
+    }))
 }
 
-pub async fn unpublish(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
-    let (ended, still) = client.unpublish_path(&path, path.ends_with('/')).await?;
+pub async fn unpublish(client: &Client, UnpublishForm { path, only_old }: UnpublishForm) -> Result<Value> {
+    let (ended, still) = if only_old {
+        let replaced = match served_at(client, &path).await?.0.first() {
+            Some(newest) => client.unpublish_replaced(newest).await?,
+            None => Vec::new(),
+        };
+        let roots = replaced.iter().map(|old| old.root.to_vec()).collect();
+        (replaced.len() as u64, client.still_published(roots).await)
+    } else {
+        client.unpublish_path(&path, path.ends_with('/')).await?
+    };
     if ended == 0 {
         return Err(DfsError::new(ErrorCode::NotFound, format!("nothing is published as {path}")));
     }
@@ -126,24 +168,52 @@ pub async fn unpublish(client: &Client, PathForm { path }: PathForm) -> Result<V
 }
 
 /// At most one more than may be published.
-async fn files(client: &Client, path: &str) -> Result<Vec<FileInfo>> {
+async fn files(client: &Client, path: &str, hidden: HiddenFiles) -> Result<Vec<FileInfo>> {
     if !path.ends_with('/') {
         return Ok(vec![client.stat(path).await?]);
     }
     let (bucket, prefix) = split_path(path)?;
-    let listed = client.list_all(Listing::under(bucket.as_str(), prefix)).take(MAX_CONSOLE_PUBLISH_FILES + 1);
-    let entries: Vec<_> = listed.try_collect().await?;
-    let file = |kind| if let Kind::File(info) = kind { Some(info) } else { None };
-    Ok(entries.into_iter().filter_map(|entry| file(entry.kind?)).collect())
+    let (mut listed, mut files) =
+        (client.list_all(Listing::under(bucket.as_str(), prefix)).boxed(), Vec::new());
+    while files.len() <= MAX_CONSOLE_PUBLISH_FILES
+        && let Some(entry) = listed.try_next().await?
+    {
+        let Some(Kind::File(file)) = entry.kind else { continue };
+        if hidden == HiddenFiles::Publish || file.path.strip_prefix(path).and_then(hidden_part).is_none() {
+            files.push(file);
+        }
+    }
+    Ok(files)
 }
 
-/// Of the newest publication of exactly this path, which is the first one under it.
 pub async fn find_cid(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
-    let request = ListPublicationsRequest { prefix: path.clone(), limit: 10, ..Default::default() };
+    let (served, has_published_files) = served_at(client, &path).await?;
+    let (newest, mut named) = (served.first(), HashSet::new());
+    let is_old = |one: &&PublicationInfo| {
+        let is_replaced =
+            |new: &PublicationInfo| one.root != new.root && (one.folder || one.version < new.version);
+        newest.is_some_and(is_replaced) && named.insert(one.root.clone())
+    };
+    let old = served.iter().filter(is_old).map(|one| json!({ "cid": cid(one), "unixMs": one.unix_ms }));
+    Ok(json!({
+        "cid": newest.and_then(cid),
+        "current": newest.is_some_and(|one| one.current),
+        "old": old.collect::<Vec<_>>(),
+        "hasPublishedFiles": has_published_files,
+    }))
+}
+
+/// The served publications of exactly this path, which come first under it, with the newest content first. Also returns whether the
+/// path is a folder with others in it.
+async fn served_at(client: &Client, path: &str) -> Result<(Vec<PublicationInfo>, bool)> {
+    let request =
+        ListPublicationsRequest { prefix: path.to_owned(), follow_renames: true, ..Default::default() };
     let page = client.list_publications(request).await?;
-    let is_served = |one: &&PublicationInfo| !one.deleted && one.stored_bytes == one.data_bytes;
-    let found = page.publications.iter().filter(is_served).find(|one| one.path == path);
-    Ok(json!({ "cid": found.and_then(cid), "current": found.is_some_and(|one| one.current) }))
+    let served =
+        page.publications.into_iter().filter(|one| !one.deleted && one.stored_bytes == one.data_bytes);
+    let (mut found, below): (Vec<_>, Vec<_>) = served.partition(|one| one.path == path);
+    found.sort_by_key(|one| Reverse((one.version, one.renewed_position.max(one.publication))));
+    Ok((found, path.ends_with('/') && !below.is_empty()))
 }
 
 fn cid(info: &PublicationInfo) -> Option<String> {

@@ -40,8 +40,8 @@ pub use folder::{Resolved, entries, resolve};
 pub use foreign::{Item, look, read_file};
 pub use ipfs_format::{Cid, Entry, Profile};
 pub use publish::{
-    FolderBlocks, FolderTree, make_standalone, must_be_open, publish_file, publish_folder, send_digests,
-    send_folder,
+    FolderBlocks, FolderTree, HiddenFiles, LeftOut, make_standalone, must_be_open, publish_file,
+    publish_folder, publish_folder_with, send_digests, send_folder,
 };
 pub use published::{Found, Published, REMEMBERED_BYTES};
 pub use reading::Content;

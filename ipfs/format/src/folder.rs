@@ -47,6 +47,15 @@ pub fn folder(profile: Profile, mut entries: Vec<Entry>) -> Result<Folder, Forma
     Ok(Folder { cid, dag_size, blocks: writer.blocks })
 }
 
+/// The path up to and including its first name that begins with a dot, and the slash behind that. None: nothing in it is hidden.
+pub fn hidden_part(path: &str) -> Option<&str> {
+    let mut end = 0;
+    path.split_inclusive('/').find_map(|name| {
+        end += name.len();
+        (name.starts_with('.') && !matches!(name.trim_end_matches('/'), "." | "..")).then(|| &path[..end])
+    })
+}
+
 /// Whether a path can lead to an entry with this name, and a program can write it to a disk without leaving its folder.
 pub(crate) fn is_name(name: &str) -> bool {
     // In archives and for the system a name ends at a zero byte.

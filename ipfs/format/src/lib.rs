@@ -33,7 +33,7 @@ pub use cid::Cid;
 pub use block::{Entry, FilePart, Node, decode, links};
 pub use digester::{FileDigester, FileDigests};
 pub use error::FormatError;
-pub use folder::{Folder, folder, symlink};
+pub use folder::{Folder, folder, hidden_part, symlink};
 pub use hash::{
     Digest, as_v1, can_check, check, digest_of, fingerprint, hash_with, inline_block, parse_cid, read_cid,
     sha256,

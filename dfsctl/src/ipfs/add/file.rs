@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use dfs_client::v1::PublicationInfo;
 use dfs_client::{Client, Progress, PutOptions, Source, Tap};
 use ipfs_content::{Profile, make_standalone, send_digests};
-use ipfs_format::{Digest, FileDigester};
+use ipfs_format::{FileDigester, FileDigests};
 use serde_json::{Value, json};
 
 use super::cid_text;
@@ -73,7 +73,7 @@ impl Adder<'_> {
         let known = self.published.get(&job.target.path()).filter(|known| known.size == job.size)?;
         let (source, profile, progress) = (job.source.clone()?, self.profile, self.progress.clone());
         // If the file cannot be read, putting it says why.
-        let root = blocking(move || root_of(&source, profile, &progress)).await.ok()?.ok()?;
+        let root = blocking(move || digests_of(&source, profile, &progress)).await.ok()?.ok()?.root();
         (known.root[..] == root[..]).then(|| known.clone())
     }
 
@@ -153,8 +153,8 @@ impl Hashing {
     }
 }
 
-/// The root of a file's blocks. What can be read only once, such as a pipe, is not opened.
-fn root_of(path: &Path, profile: Profile, progress: &Progress) -> io::Result<Digest> {
+/// The digests of a file's blocks. What can be read only once, such as a pipe, is not opened.
+pub(super) fn digests_of(path: &Path, profile: Profile, progress: &Progress) -> io::Result<FileDigests> {
     let meta = std::fs::metadata(path)?;
     if !meta.is_file() {
         return Err(ErrorKind::Unsupported.into());
@@ -164,7 +164,7 @@ fn root_of(path: &Path, profile: Profile, progress: &Progress) -> io::Result<Dig
     let (mut piece, mut digester) = (vec![0; likely as usize], FileDigester::new(profile));
     loop {
         match file.read(&mut piece) {
-            Ok(0) => return Ok(digester.finish().root()),
+            Ok(0) => return Ok(digester.finish()),
             Ok(length) => {
                 digester.push(&piece[..length]);
                 progress.add_done(length as u64);
@@ -198,13 +198,13 @@ mod tests {
         let path = dir.path().join("file");
         std::fs::write(&path, "onetwo").unwrap();
         let progress = Progress::new();
-        let expected = root_of(&path, profile, &progress).unwrap();
+        let expected = digests_of(&path, profile, &progress).unwrap().root();
         assert_eq!(progress.snapshot().done_bytes, 6);
         let hashing = Hashing::new(profile);
         for (offset, piece) in [(0, "one"), (3, "TWO"), (0, "one"), (6, "late"), (3, "two"), (3, "two")] {
             hashing.see(offset, piece.as_bytes());
         }
         assert_eq!(hashing.take().finish().root(), expected);
-        assert!(root_of(Path::new("/dev/null"), profile, &progress).is_err());
+        assert!(digests_of(Path::new("/dev/null"), profile, &progress).is_err());
     }
 }

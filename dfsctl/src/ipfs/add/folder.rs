@@ -5,25 +5,33 @@
 //! Hidden files are left out unless somebody wants them, as in other programs for IPFS. They are often secrets, such as the
 //! passwords in `.env`, and nobody can take back what was published.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use dfs_client::Progress;
+use ipfs_content::{Cid, FolderBlocks, FolderTree, Profile};
+use ipfs_format::Digest;
+
+use super::file::digests_of;
 use crate::CliError;
 use crate::file::address::key_of;
 
 /// Everything in a folder, in the order of the paths.
+#[derive(Clone)]
 pub(super) struct Folder {
+    source: PathBuf,
     pub things: Vec<Thing>,
     /// Hidden files and folders that were left out.
-    pub left_out: usize,
+    pub left_out: Vec<PathBuf>,
 }
 
+#[derive(Clone)]
 pub(super) struct Thing {
     /// From the folder on, with slashes.
     pub path: String,
     pub kind: Kind,
 }
 
-#[derive(PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     File {
         size: u64,
@@ -38,7 +46,7 @@ pub(super) enum Kind {
 
 impl Folder {
     pub fn find(folder: &Path, with_hidden: bool) -> Result<Self, CliError> {
-        let (mut things, mut left_out) = (Vec::new(), 0);
+        let (mut things, mut left_out) = (Vec::new(), Vec::new());
         let mut waiting = vec![folder.to_owned()];
         while let Some(current) = waiting.pop() {
             let reading = |error| CliError::io(format_args!("reading {}", current.display()), error);
@@ -46,7 +54,7 @@ impl Folder {
             for entry in std::fs::read_dir(&current).map_err(reading)? {
                 let entry = entry.map_err(reading)?;
                 if !with_hidden && entry.file_name().as_encoded_bytes().starts_with(b".") {
-                    left_out += 1;
+                    left_out.push(entry.path());
                     continue;
                 }
                 is_empty = false;
@@ -72,7 +80,40 @@ impl Folder {
             }
         }
         things.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(Self { things, left_out })
+        left_out.sort();
+        Ok(Self { source: folder.to_owned(), things, left_out })
+    }
+
+    /// `file` gives the CID, the size and the size of all blocks for the path of a file.
+    pub fn blocks(
+        &self,
+        profile: Profile,
+        file: impl Fn(&str) -> Result<(Cid, u64, u64), CliError>,
+    ) -> Result<FolderBlocks, CliError> {
+        let mut tree = FolderTree::new(profile);
+        for Thing { path, kind } in &self.things {
+            match kind {
+                Kind::File { .. } => {
+                    let (cid, size, dag_size) = file(path)?;
+                    tree.add(path, cid, size, dag_size)?;
+                }
+                Kind::Link { target } => tree.add_symlink(path, target)?,
+                Kind::Empty => tree.go_to(Some(path))?,
+            }
+        }
+        Ok(tree.finish()?)
+    }
+
+    /// Reads all files.
+    pub fn root(&self, profile: Profile) -> Result<Digest, CliError> {
+        let hashed = |path: &str| {
+            let path = self.source.join(path);
+            let digests = digests_of(&path, profile, &Progress::new())
+                .map_err(|error| CliError::io(format_args!("reading {}", path.display()), error))?;
+            let size = digests.layout.size();
+            Ok((profile.file_cid(&digests.root(), size), size, digests.layout.dag_size()))
+        };
+        Ok(self.blocks(profile, hashed)?.root)
     }
 }
 
@@ -103,7 +144,7 @@ mod tests {
         }
         std::os::unix::fs::symlink("a/1", root.join("link")).unwrap();
         let found = Folder::find(root, true).unwrap();
-        assert_eq!(found.left_out, 0);
+        assert!(found.left_out.is_empty());
         let found: Vec<_> = found.things.iter().map(|thing| (thing.path.as_str(), &thing.kind)).collect();
         let file = |size| Kind::File { size };
         assert_eq!(
@@ -134,7 +175,7 @@ mod tests {
         }
         let found = Folder::find(&root, false).unwrap();
         let names: Vec<_> = found.things.iter().map(|thing| thing.path.as_str()).collect();
-        assert_eq!((names, found.left_out), (vec!["a", "c/d"], 3));
+        assert_eq!((names, found.left_out.len()), (vec!["a", "c/d"], 3));
         assert_eq!(found.things[0].kind, Kind::Empty);
     }
 }

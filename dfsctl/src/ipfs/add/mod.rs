@@ -12,11 +12,12 @@ use dfs_client::v1::{ListPublicationsRequest, PublicationInfo};
 use dfs_client::{Client, DfsError, ErrorCode, Progress};
 use futures::{StreamExt, stream};
 use ipfs_content::pins::own_bucket;
-use ipfs_content::{Cid, FolderTree, Profile, must_be_open, send_folder};
+use ipfs_content::{Cid, LeftOut, Profile, must_be_open, send_folder};
 use serde_json::json;
 
 use self::file::{Added, Adder, Job, described};
-use self::folder::{Folder, Kind, Thing};
+use self::folder::{Folder, Kind};
+use super::publish::{note_left_out, replace};
 use super::{NOW_PUBLIC, profiles, published_cid};
 use crate::file::address::{Address, key_of, local_name};
 use crate::file::batch::{Failure, LARGE_BYTES, PrintReport as _, check_names, longest_call_ms, run_all};
@@ -36,7 +37,7 @@ Everybody who knows or guesses the CID can read the content, here and from other
 that other programs for IPFS compute. As with them, hidden files in folders are left out, unless you say -H.
 
 Without --to, files go to a bucket of your own, which keeps all versions. So a CID stays good if you add another file with \
-the same name. `dfsctl ipfs publications` lists what is published, and `dfsctl ipfs unpublish` ends that.
+the same name. A folder that has changed needs --replace or --keep-old. `dfsctl ipfs publications` lists what is published, and `dfsctl ipfs unpublish` ends that.
 
 What was added before and has not changed is not stored again. So an interrupted command goes on if you repeat it.";
 
@@ -61,6 +62,12 @@ pub(crate) struct AddArgs {
     /// Also add the hidden files in folders, whose names begin with a dot
     #[arg(long, short = 'H')]
     hidden: bool,
+    /// End the earlier CIDs of these paths, so that their old content is no longer served
+    #[arg(long)]
+    replace: bool,
+    /// Keep serving the earlier CIDs of a folder that has changed, with their old content
+    #[arg(long, conflicts_with = "replace")]
+    keep_old: bool,
     /// Folders are always added with everything in them. `ipfs add` needs this, so it is understood
     #[arg(long = "recursive", short = 'r', hide = true)]
     _recursive: bool,
@@ -87,14 +94,18 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<(), CliError
         jobs.extend(files);
     }
     check_names(roots.iter().map(|root: &Root| root.address().key.as_str()).zip(&names))?;
-    let left_out: usize = roots.iter().map(Root::left_out).sum();
-    if left_out > 0 {
-        context.output.note(format!("{left_out} hidden files and folders are left out: -H adds them too"));
-    }
+    let mut left_out = LeftOut::default();
+    roots.iter().flat_map(Root::left_out).for_each(|path| left_out.add(&path.display().to_string()));
+    note_left_out(&left_out, context.output);
     // Otherwise all files would be stored first.
     must_be_open(&client, &target.bucket).await.map_err(|error| closed(error, &target.bucket))?;
-    let published = published_now(&client, &roots, args.profile).await;
-    let published = published.map_err(|error| of_bucket(error, &target.bucket))?;
+    let served = served_now(&client, &roots).await.map_err(|error| of_bucket(error, &target.bucket))?;
+    let (folders, files): (Vec<_>, Vec<_>) = served.into_iter().partition(|info| info.folder);
+    for root in roots.iter().filter(|_| !args.replace && !args.keep_old) {
+        must_not_supersede(root, &folders, args.profile).await?;
+    }
+    let current = files.into_iter().filter(|info| info.current && info.profile == args.profile.number());
+    let published: HashMap<_, _> = current.map(|info| (info.path.clone(), info)).collect();
     let is_large = jobs.iter().any(|job| job.source.is_some() && job.size > LARGE_BYTES);
     let notes = if is_large { notes_folder(&context.output) } else { None };
     let progress = Progress::with_total(jobs.iter().map(|job| job.size).sum());
@@ -145,9 +156,15 @@ pub(crate) async fn run(args: AddArgs, context: &Context) -> Result<(), CliError
         done.extend(info.map(|info| (address, info)));
     }
     drop(bar);
+    for (address, info) in done.iter().filter(|_| args.replace) {
+        if let Err(error) = replace(&client, info, context).await {
+            report.failed.push(Failure::new(address.to_string(), error));
+        }
+    }
     report.failed.sort_by(|a, b| a.path.cmp(&b.path));
     let value = json!({
         "roots": done.iter().map(|(address, info)| described(address, info)).collect::<Vec<_>>(),
+        "hidden_left_out": left_out.count,
         "files": report.files,
         "failed": report.failed,
         "bytes": report.bytes,
@@ -197,31 +214,45 @@ impl Root {
         }
     }
 
-    fn left_out(&self) -> usize {
+    fn left_out(&self) -> &[PathBuf] {
         match self {
-            Self::File(_) => 0,
-            Self::Folder(_, folder) => folder.left_out,
+            Self::File(_) => &[],
+            Self::Folder(_, folder) => &folder.left_out,
         }
     }
 }
 
-/// The files that are published where the new ones will be, by their paths.
-async fn published_now(
-    client: &Client,
-    roots: &[Root],
+/// Refused if a folder would get a new CID beside one of the `served` ones. That one may serve a secret that was just removed, or be
+/// the address of a collection of NFTs, so neither default is safe.
+async fn must_not_supersede(
+    root: &Root,
+    served: &[PublicationInfo],
     profile: Profile,
-) -> dfs_client::Result<HashMap<String, PublicationInfo>> {
-    let is_whole = |info: &PublicationInfo| {
-        info.current
-            && !info.folder
-            && info.profile == profile.number()
-            && info.stored_bytes == info.data_bytes
-    };
+) -> Result<(), CliError> {
+    let Root::Folder(address, folder) = root else { return Ok(()) };
+    let earlier: Vec<_> = served.iter().filter(|info| info.path == address.folder()).collect();
+    let Some(newest) = earlier.first() else { return Ok(()) };
+    let folder = folder.clone();
+    let root = blocking(move || folder.root(profile)).await??;
+    if earlier.iter().any(|info| info.root[..] == root[..]) {
+        return Ok(());
+    }
+    let message =
+        format!("{address} is published as {}, which would keep serving the old content", cid_text(newest));
+    let error =
+        DfsError::new(ErrorCode::FailedPrecondition, format::printable(&message)).with_reason("earlier_cid");
+    Err(CliError::from(error)
+        .with_hint("nothing was stored; --replace ends the earlier CID, and --keep-old keeps it"))
+}
+
+/// What is served where the new files and folders will be.
+async fn served_now(client: &Client, roots: &[Root]) -> dfs_client::Result<Vec<PublicationInfo>> {
+    let is_served = |info: &PublicationInfo| !info.deleted && info.stored_bytes == info.data_bytes;
     let asked: Vec<_> = roots.iter().map(|root| published_at(client, root)).collect();
-    let (mut answers, mut found) = (stream::iter(asked).buffered(TOGETHER), HashMap::new());
+    let (mut answers, mut found) = (stream::iter(asked).buffered(TOGETHER), Vec::new());
     while let Some(answer) = answers.next().await {
         match answer {
-            Ok(some) => found.extend(some.into_iter().filter(is_whole).map(|info| (info.path.clone(), info))),
+            Ok(some) => found.extend(some.into_iter().filter(is_served)),
             // Somebody who may add files need not be allowed to see others.
             Err(error) if error.code == ErrorCode::PermissionDenied => {}
             Err(error) => return Err(error),
@@ -239,7 +270,11 @@ async fn published_at(client: &Client, root: &Root) -> dfs_client::Result<Vec<Pu
         }
         Root::Folder(address, _) => {
             client
-                .all_publications(ListPublicationsRequest { prefix: address.folder(), ..Default::default() })
+                .all_publications(ListPublicationsRequest {
+                    prefix: address.folder(),
+                    follow_renames: true,
+                    ..Default::default()
+                })
                 .await
         }
     }
@@ -295,22 +330,11 @@ async fn publish_folder(
     folder: &Folder,
     added: &[Added],
 ) -> Result<PublicationInfo, CliError> {
-    let mut tree = FolderTree::new(profile);
-    for Thing { path, kind } in &folder.things {
-        match kind {
-            Kind::File { .. } => {
-                let info = find(added, &address.join(path));
-                let (info, cid) =
-                    info.and_then(|info| Some((info, published_cid(info)?))).ok_or_else(|| {
-                        CliError::failed(format!("{path} was put and is missing in the report"))
-                    })?;
-                tree.add(path, cid, info.size, info.dag_size)?;
-            }
-            Kind::Link { target } => tree.add_symlink(path, target)?,
-            Kind::Empty => tree.go_to(Some(path))?,
-        }
-    }
-    let blocks = tree.finish()?;
+    let blocks = folder.blocks(profile, |path| {
+        let info = find(added, &address.join(path));
+        info.and_then(|info| Some((published_cid(info)?, info.size, info.dag_size)))
+            .ok_or_else(|| CliError::failed(format!("{path} was put and is missing in the report")))
+    })?;
     Ok(send_folder(client, &address.folder(), profile, blocks).await?)
 }
 

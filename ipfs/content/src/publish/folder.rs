@@ -10,7 +10,7 @@ use dfs_types::limits::MIB;
 use dfs_types::path::split_path;
 use futures::stream::{self, BoxStream, FuturesOrdered};
 use futures::{StreamExt as _, TryStreamExt as _};
-use ipfs_format::{Digest, Profile};
+use ipfs_format::{Digest, Profile, hidden_part};
 
 use super::tree::FolderTree;
 use super::{FolderBlocks, is_of, list, publish_content, read_digests, send_digests, send_folder};
@@ -22,11 +22,40 @@ const AT_ONCE: usize = 16;
 const FILE_BYTES: u64 = 16 * MIB;
 /// The most files of a folder. About 300 bytes of each are in memory.
 const MOST_FILES: u64 = 1_000_000;
+/// Of the hidden files and folders that were left out. The others are only counted.
+const MOST_NAMED: usize = 5;
+
+/// What becomes of the files and folders in a published folder whose names begin with a dot. They often hold secrets, as `.env` does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HiddenFiles {
+    LeaveOut,
+    Publish,
+}
+
+/// The hidden files and folders that were not published. A hidden folder counts once.
+#[derive(Debug, Default)]
+pub struct LeftOut {
+    pub count: u64,
+    /// The first ones, from the published folder on. That of a folder ends with a slash.
+    pub paths: Vec<String>,
+    last: String,
+}
+
+impl LeftOut {
+    /// The files of one hidden folder must come one after the other.
+    pub fn add(&mut self, path: &str) {
+        if self.last != path {
+            self.count += 1;
+            self.last = path.to_owned();
+            self.paths.extend((self.paths.len() < MOST_NAMED).then(|| path.to_owned()));
+        }
+    }
+}
 
 /// Publishes all files whose keys begin with `path` and a slash, and then the folder. `path` is `/bucket/folder`, or only
 /// `/bucket`. `progress` is called with the files that were published and the bytes that were read since it was called last.
 ///
-/// Other programs can change files meanwhile. Each file is in the folder as it was when it was read.
+/// Hidden files and folders are left out. Other programs can change files meanwhile. Each file is in the folder as it was when it was read.
 ///
 /// # Errors
 /// As [`publish_file`](crate::publish_file); `invalid_name` if a key cannot be a path in a folder, because it has two slashes
@@ -37,14 +66,28 @@ pub async fn publish_folder(
     profile: Profile,
     progress: impl Fn(u64, u64) + Send + Sync,
 ) -> Result<PublicationInfo> {
+    Ok(publish_folder_with(client, path, profile, HiddenFiles::LeaveOut, progress).await?.0)
+}
+
+/// The same with a choice about hidden files. It also says what was left out.
+///
+/// # Errors
+/// As [`publish_folder`].
+pub async fn publish_folder_with(
+    client: &Client,
+    path: &str,
+    profile: Profile,
+    hidden: HiddenFiles,
+    progress: impl Fn(u64, u64) + Send + Sync,
+) -> Result<(PublicationInfo, LeftOut)> {
     let (bucket, key) = split_path(path)?;
     let slash = if key.is_empty() || key.ends_with('/') { "" } else { "/" };
     let path = format!("/{bucket}/{key}{slash}");
-    let blocks = folder_blocks(client, &path, profile, None, progress).await?;
-    send_folder(client, &path, profile, blocks).await
+    let (blocks, left_out) = folder_blocks(client, &path, profile, hidden, None, progress).await?;
+    Ok((send_folder(client, &path, profile, blocks).await?, left_out))
 }
 
-/// The same, but only if the folder has this root. None: it has another one, and nothing was published. `path` ends with a slash.
+/// Publishes a folder with its hidden files, but only if it has this root. None: it has another one, and nothing was published. `path` ends with a slash.
 ///
 /// Files that are not published yet are read twice, because their digests together have no bound. Meanwhile the path and the
 /// root of each are in memory.
@@ -59,7 +102,8 @@ pub(crate) async fn publish_folder_with_root(
     progress: impl Fn(u64, u64) + Send + Sync,
 ) -> Result<Option<PublicationInfo>> {
     let mut unpublished = Vec::new();
-    let blocks = folder_blocks(client, path, profile, Some(&mut unpublished), progress).await?;
+    let (blocks, _) =
+        folder_blocks(client, path, profile, HiddenFiles::Publish, Some(&mut unpublished), progress).await?;
     if blocks.root != *root {
         return Ok(None);
     }
@@ -88,9 +132,10 @@ async fn folder_blocks(
     client: &Client,
     path: &str,
     profile: Profile,
+    hidden: HiddenFiles,
     mut unpublished: Option<&mut Vec<(String, Digest)>>,
     progress: impl Fn(u64, u64) + Send + Sync,
-) -> Result<FolderBlocks> {
+) -> Result<(FolderBlocks, LeftOut)> {
     let (bucket, key) = split_path(path)?;
     let reader = client.with_memory_bytes(FILE_BYTES);
     let listing = Listing::under(bucket.as_str(), key);
@@ -100,12 +145,20 @@ async fn folder_blocks(
         next_page: Some(ListPublicationsRequest { prefix: path.to_owned(), ..Default::default() }),
     };
     let may_publish = unpublished.is_none();
-    let (mut tree, mut count) = (FolderTree::new(profile), 0);
+    let (mut tree, mut entries, mut left_out) = (FolderTree::new(profile), 0, LeftOut::default());
     let (mut publishing, mut is_listed) = (FuturesOrdered::new(), false);
+    let (mut has_files, mut previous) = (false, String::new());
     loop {
         while !is_listed && publishing.len() < AT_ONCE {
             match files.next(client, profile).await? {
-                Some((file, done)) => {
+                Some((mut file, done)) => {
+                    let name = file.path.strip_prefix(path).unwrap_or_default();
+                    if let Some(part) = hidden_part(name).filter(|_| hidden == HiddenFiles::LeaveOut) {
+                        left_out.add(part);
+                        // The folder around it stays, as with `ipfs add`. So the file becomes the marker of that folder.
+                        let Some((around, _)) = part.trim_end_matches('/').rsplit_once('/') else { continue };
+                        (file.path, file.size) = (format!("{path}{around}/"), 0);
+                    }
                     publishing.push_back(entry(&reader, file, done, profile, may_publish, &progress));
                 }
                 None => is_listed = true,
@@ -114,8 +167,11 @@ async fn folder_blocks(
         let Some(published) = publishing.next().await else { break };
         let Some((file, done)) = published? else { continue };
         let name = file.strip_prefix(path).unwrap_or(&file);
-        count += 1;
-        if count > MOST_FILES {
+        // Markers in a row of the same folder take no memory.
+        entries += u64::from(file != previous);
+        has_files |= done.is_some();
+        previous.clone_from(&file);
+        if entries > MOST_FILES {
             return Err(DfsError::new(ErrorCode::LimitExceeded, "the folder has more than a million files"));
         }
         match done {
@@ -130,10 +186,15 @@ async fn folder_blocks(
             None => tree.go_to(name.strip_suffix('/'))?,
         }
     }
-    if count == 0 {
+    if !has_files && left_out.count > 0 {
+        let message =
+            format!("there are only hidden files in {path}, and those are published only on request");
+        return Err(DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("only_hidden_files"));
+    }
+    if entries == 0 {
         return Err(DfsError::new(ErrorCode::NotFound, format!("there are no files in {path}")));
     }
-    tree.finish()
+    Ok((tree.finish()?, left_out))
 }
 
 /// The files of a folder by their keys, and what is published of them.

@@ -16,8 +16,8 @@ use dfs_types::limits::{KIB, MAX_BLOCKS_IN_PAGE, PUBLISHED_PAGE_BYTES};
 use futures::StreamExt as _;
 use ipfs_format::{Digest, FileDigester, FileDigests, Profile, fingerprint};
 
-pub use folder::publish_folder;
 pub(crate) use folder::publish_folder_with_root;
+pub use folder::{HiddenFiles, LeftOut, publish_folder, publish_folder_with};
 pub use tree::FolderTree;
 
 use crate::{DfsError, ErrorCode, Result};

@@ -10,7 +10,7 @@ use ipfs_format::{Digest, Entry, Profile, fingerprint, sha256};
 use super::access_list_tests::by_s3;
 use super::published_tests::{found, publish};
 use crate::query;
-use crate::rules::features::{RELEASE_0_11, RELEASE_0_12};
+use crate::rules::features::{RELEASE_0_11, RELEASE_0_12, RELEASE_0_13};
 use crate::testing::*;
 
 const KEEP_MS: u64 = 1000;
@@ -426,5 +426,21 @@ fn below_level_12_commands_are_applied_as_before() {
     for (_, row) in query::publications_page(&site.world.kv, 0, 9).unwrap() {
         assert!(!row.standalone && row.named_file_id.is_empty());
         assert_eq!((row.renewed_position, row.renamed_position), (0, 0));
+    }
+}
+
+/// A bucket that publishes all it gets published `.env`.
+#[test]
+fn hidden_files_are_not_handed_to_a_gateway() {
+    for level in [RELEASE_0_12, RELEASE_0_13] {
+        let mut site = Site::new(level, v1::Versioning::Off);
+        site.set(v1::SetBucket { publish: Some(PROFILE.number()), ..Default::default() });
+        let hidden = site.put(".env").version;
+        for key in ["a/.git/config", "a/b.txt"] {
+            site.put(key);
+        }
+        let waiting = query::waiting_to_publish(&site.world.kv, 0).unwrap().versions;
+        assert_eq!(waiting.iter().map(|(_, file)| file.key.as_str()).collect::<Vec<_>>(), ["a/b.txt"]);
+        assert_eq!(query::is_to_publish(&site.world.kv, hidden).unwrap(), level == RELEASE_0_12);
     }
 }

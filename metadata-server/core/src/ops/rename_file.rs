@@ -257,7 +257,8 @@ fn write_over(
         key: &c.to,
         file_id: new,
         spare_id: new,
-        may_publish: publishing::queues_rename(ctx, from, head.version)?,
+        may_publish: publishing::queues_rename(ctx, from, head.version)?
+            || publishing::saves_left_out(ctx, c, &row)?,
         if_version: c.if_to_version,
         edit: edit.as_ref(),
     };

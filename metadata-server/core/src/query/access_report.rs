@@ -228,7 +228,9 @@ impl Report<'_> {
             }
         }
         // What is written there next will be published.
-        let publishes = self.bucket.publish() != v1::DagProfile::Unspecified && self.version.is_none();
+        let publishes = self.bucket.publish() != v1::DagProfile::Unspecified
+            && self.version.is_none()
+            && ipfs_format::hidden_part(self.key).is_none();
         if publishes {
             all.grounds.insert(Ground::of(AccessSource::Publication));
         }

@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dfs_proto::v1;
-use dfs_types::DfsError;
 use dfs_types::limits::{MAX_LIST_ROWS_EXAMINED, MAX_PUBLISHED_BYTES_OF_OWNER, PUBLISHED_PAGE_BYTES};
+use dfs_types::{BucketId, DfsError};
 use ipfs_format::{Digest, MAX_LINKS};
 
 use super::folder_blocks::{BlockLinks, PublishedFolder, holds, renamed_position};
@@ -213,20 +213,29 @@ fn folders_around(kv: &dyn KvRead, files: &[NamedFile]) -> Result<Vec<Numbered>,
     }
     let mut folders = BTreeMap::<u64, v1::PublicationRow>::new();
     for (bucket, prefix) in prefixes {
-        let (prefix, mut after) = ((bucket, Tail(prefix)), None);
-        loop {
-            let page = rows::scan::<PublicationsByKey>(kv, &prefix, after.as_ref(), KEYS_PER_SCAN)?;
-            for (key, publication) in page.iter().filter_map(|((_, tail), ())| listed(tail)) {
-                if key.is_empty() || key.ends_with('/') {
-                    let row = rows::must_get::<Publications>(kv, &publication)?;
-                    folders.extend((row.folder && is_complete(&row)).then_some((publication, row)));
-                }
-            }
-            after = page.get(KEYS_PER_SCAN - 1).map(|(name, ())| name.clone());
-            if after.is_none() {
-                break;
-            }
-        }
+        folders.extend(folders_below(kv, bucket, prefix)?);
     }
     Ok(folders.into_iter().rev().collect())
+}
+
+/// The complete folders whose entries in the index by key begin with `prefix`.
+pub(super) fn folders_below(
+    kv: &dyn KvRead,
+    bucket: BucketId,
+    prefix: String,
+) -> Result<Vec<Numbered>, RowError> {
+    let (prefix, mut after, mut folders) = ((bucket, Tail(prefix)), None, Vec::new());
+    loop {
+        let page = rows::scan::<PublicationsByKey>(kv, &prefix, after.as_ref(), KEYS_PER_SCAN)?;
+        for (key, publication) in page.iter().filter_map(|((_, tail), ())| listed(tail)) {
+            if key.is_empty() || key.ends_with('/') {
+                let row = rows::must_get::<Publications>(kv, &publication)?;
+                folders.extend((row.folder && is_complete(&row)).then_some((publication, row)));
+            }
+        }
+        after = page.get(KEYS_PER_SCAN - 1).map(|(name, ())| name.clone());
+        if after.is_none() {
+            return Ok(folders);
+        }
+    }
 }

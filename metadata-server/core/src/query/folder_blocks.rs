@@ -8,6 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::PrincipalId;
+use dfs_types::limits::MAX_KEY_BYTES;
 use ipfs_format::{Child, Digest, HashStart, Node, Profile, decode, digest_of, sha256};
 
 use super::published::{Numbered, next_block};
@@ -27,6 +28,9 @@ pub(super) const MAX_WITNESS_LOOKS: usize = 2048;
 pub(super) const BYTES_OF_LOOK: usize = 16 * 1024;
 /// The newest versions of a file that are searched for a rename from below feature level 12.
 const SEARCHED_VERSIONS: usize = 16;
+/// Files by which a folder is located, and the rows that are read for each.
+const LOCATING_FILES: usize = 16;
+const LOOKS_PER_LOCATING_FILE: usize = 64;
 
 /// The links of a block.
 #[derive(Default)]
@@ -40,19 +44,25 @@ pub(super) struct BlockLinks {
 impl BlockLinks {
     /// A block that is no part of a folder has none.
     pub fn of(block: Bytes) -> Self {
-        let (cids, is_inner_shard) = match decode(&Profile::default().folder_cid(&Digest::default()), block) {
-            Ok(Node::Folder(entries)) => (entries.iter().map(|entry| entry.cid).collect(), false),
-            Ok(Node::Shard(shard)) => {
-                let cid_of = |child: &Child| match child {
-                    Child::Entry(entry) => entry.cid,
-                    Child::Shard(cid) => *cid,
-                };
-                (shard.children().iter().map(cid_of).collect(), shard.parts(HashStart::default()).is_err())
-            }
-            _ => (Vec::new(), false),
-        };
-        let digests: BTreeSet<Digest> = cids.iter().filter_map(digest_of).collect();
+        let (children, is_inner_shard) = children(block);
+        let digests: BTreeSet<Digest> = children.iter().filter_map(digest_of_child).collect();
         Self { digests: digests.into_iter().collect(), is_inner_shard }
+    }
+}
+
+/// Also returns whether the block is an inner shard.
+fn children(block: Bytes) -> (Vec<Child>, bool) {
+    match decode(&Profile::default().folder_cid(&Digest::default()), block) {
+        Ok(Node::Folder(entries)) => (entries.into_iter().map(Child::Entry).collect(), false),
+        Ok(Node::Shard(shard)) => (shard.children().to_vec(), shard.parts(HashStart::default()).is_err()),
+        _ => (Vec::new(), false),
+    }
+}
+
+fn digest_of_child(child: &Child) -> Option<Digest> {
+    match child {
+        Child::Entry(entry) => digest_of(&entry.cid),
+        Child::Shard(cid) => digest_of(cid),
     }
 }
 
@@ -110,6 +120,46 @@ impl<'a> PublishedFolder<'a> {
             }
         }
         Ok(has_files.then_some(false))
+    }
+
+    /// The key to which the folder's files have moved, by a sample. None: one is still in the folder, or they went different ways.
+    pub fn moved_key(&mut self) -> Result<Option<String>, RowError> {
+        let Ok(root) = Digest::try_from(self.row.root.as_ref()) else { return Ok(None) };
+        let (kv, folder) = (self.kv, (self.publication, self.row));
+        let (mut waiting, end) = (vec![(String::new(), root)], self.looks + MAX_WITNESS_LOOKS);
+        let mut samples: Vec<BTreeSet<String>> = Vec::new();
+        while self.looks < end
+            && samples.len() < LOCATING_FILES
+            && let Some((path, digest)) = waiting.pop()
+        {
+            if let Some(block) = self.own_block(&digest)? {
+                let below = children(block).0.into_iter().take(MAX_WITNESS_LOOKS).filter_map(|child| {
+                    let path = match &child {
+                        Child::Entry(entry) => format!("{path}/{}", entry.name),
+                        Child::Shard(_) => path.clone(),
+                    };
+                    Some((path, digest_of_child(&child)?))
+                });
+                waiting.extend(below.filter(|(path, _)| path.len() <= MAX_KEY_BYTES));
+                continue;
+            }
+            // Files with the same content can suggest several keys.
+            let mut keys = BTreeSet::new();
+            let stays = self.any_file(&digest, LOOKS_PER_LOCATING_FILE, |file| {
+                if !(holds(kv, folder, file)? && is_there(kv, file.0, &file.1)?) {
+                    return Ok(false);
+                }
+                let key = &file.1.key;
+                let above = path.strip_prefix('/').and_then(|name| key.strip_suffix(name));
+                keys.extend(above.filter(|key| key.is_empty() || key.ends_with('/')).map(str::to_owned));
+                Ok(key.starts_with(&folder.1.key))
+            })?;
+            if stays {
+                return Ok(None);
+            }
+            samples.extend((!keys.is_empty()).then_some(keys));
+        }
+        Ok(samples.into_iter().reduce(|common, keys| &common & &keys).and_then(|mut keys| keys.pop_first()))
     }
 
     /// The two numbers with which the index can begin for what the folder's publisher has sent.

@@ -4,7 +4,8 @@ use dfs_proto::v1;
 use dfs_types::{DfsError, UploadId};
 
 use super::{
-    ListPage, ListParams, Listing, Numbered, RowBudget, VersionsPage, has_name, publications_below, system,
+    ListPage, ListParams, Listing, Numbered, RowBudget, VersionsPage, folders_moved_below, has_name,
+    publications_below, system,
 };
 use crate::authz::Authorized;
 use crate::kv::KvRead;
@@ -64,7 +65,16 @@ impl Authorized<Listing> {
         publications_below(kv, Authorized::system(self.bucket_id), &self.prefix, after, limit)
     }
 
-    /// The same without those of deleted files. Like a page of [`Self::files`], a full one ends at its last entry, and a short
+    /// The published folders that renames have brought below the prefix.
+    pub fn folders_moved_in(&self, kv: &dyn KvRead) -> Result<Vec<Numbered>, DfsError> {
+        if self.prefix.is_empty() {
+            return Ok(Vec::new());
+        }
+        let moved = folders_moved_below(kv, Authorized::system(self.bucket_id), &self.prefix)?.into_iter();
+        Ok(moved.map(|(folder, _)| folder).filter(|(_, row)| !row.key.starts_with(&self.prefix)).collect())
+    }
+
+    /// As [`Self::publications`], without those of deleted files. Like a page of [`Self::files`], a full one ends at its last entry, and a short
     /// one can end at a deleted file.
     pub fn live_publications(
         &self,

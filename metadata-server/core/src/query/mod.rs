@@ -44,6 +44,7 @@ mod nodes;
 mod principals;
 mod public_files;
 mod published;
+mod published_paths;
 mod read;
 mod row_budget;
 mod sessions;
@@ -162,6 +163,7 @@ pub use published::{
     publications_of_file, publications_of_root, publications_page, publishing_refusal, stored_key,
     to_unpublish, waiting_below, waiting_to_publish,
 };
+pub use published_paths::{folders_moved_below, moved_key, replaced_publications};
 pub use read::{Window, WindowChunk, inline, window};
 pub use row_budget::RowBudget;
 pub use sessions::{

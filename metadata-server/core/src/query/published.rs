@@ -9,6 +9,7 @@ use dfs_types::limits::{
     MAX_UNPUBLISHED_AT_ONCE,
 };
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId};
+use ipfs_format::hidden_part;
 use sha2::{Digest as _, Sha256};
 
 use super::FileView;
@@ -398,7 +399,8 @@ pub fn waiting_to_publish(kv: &dyn KvRead, after: u64) -> Result<WaitingPage, Df
     found.next = page.last().filter(|_| page.len() == MAX_UNPUBLISHED_AT_ONCE).map(|(version, _)| *version);
     for (version, row) in page {
         match waiting(kv, version, &row) {
-            Ok(Some(waiting)) if is_refused(kv, &waiting.bucket)? => {}
+            // Below feature level 13 hidden files are queued too.
+            Ok(Some(waiting)) if hidden_part(&waiting.key).is_some() || is_refused(kv, &waiting.bucket)? => {}
             Ok(Some(waiting)) => found.versions.push((version, waiting)),
             Ok(None) => found.over.push(version),
             // Others need not wait because of a row that contradicts another one.

@@ -9,10 +9,11 @@ use dfs_types::limits::{
     DIGEST_BYTES, KIB, MAX_BLOCKS_IN_PAGE, MAX_FOLDER_BLOCK_BYTES, MIB, PUBLISHED_PAGE_BYTES,
 };
 use dfs_types::{BucketId, DfsError, ErrorCode, FileId, percent};
+use ipfs_format::hidden_part;
 
 use super::access_lists::NO_STRANGERS;
 use super::buckets;
-use super::features::RELEASE_0_12;
+use super::features::{self, RELEASE_0_12, RELEASE_0_13};
 use super::forms::{self, Check, invalid};
 use super::published::{bucket_of, file_of, is_complete, named_file_of, of_version};
 use crate::authz::{AccessRequest, Action, EVERYONE, Rules};
@@ -106,6 +107,24 @@ pub(crate) fn stored_key(kv: &dyn KvRead, row: &v1::PublicationRow) -> Result<St
         Some(file) => Ok(rows::must_get::<Files>(kv, &file)?.key),
         None => Ok(row.key.clone()),
     }
+}
+
+/// Whether a bucket that publishes all it gets leaves this key out. Hidden files, such as `.env`, often hold secrets.
+pub(crate) fn is_left_out(kv: &dyn KvRead, key: &str) -> Result<bool, RowError> {
+    Ok(hidden_part(key).is_some() && features::level(kv)? >= RELEASE_0_13)
+}
+
+/// Whether a rename ends a save through a hidden temporary file, whose content is new although it was not queued. The writer id proves
+/// that the same program has written `source`.
+pub(crate) fn saves_left_out(
+    ctx: &Ctx<'_>,
+    c: &v1::RenameFile,
+    source: &v1::VersionRow,
+) -> Result<bool, RowError> {
+    let name = c.from.rsplit('/').next().unwrap_or_default();
+    let is_save = !source.writer_id.is_empty()
+        && c.edit.as_deref().is_some_and(|edit| edit.writer_id == source.writer_id);
+    Ok(is_save && is_left_out(ctx.kv(), name)?)
 }
 
 /// Whether a bucket that publishes all it gets would queue what a rename makes of this version. From feature level 12 on, only new
@@ -221,6 +240,9 @@ pub(crate) fn waiting(
     let bucket = rows::get::<Buckets>(kv, &bucket_id)?.filter(|bucket| bucket.publish != 0);
     let file = rows::get::<Files>(kv, &file_id)?.filter(|file| !file.purged);
     let (Some(bucket), Some(file)) = (bucket, file) else { return Ok(None) };
+    if is_left_out(kv, &file.key)? {
+        return Ok(None);
+    }
     let head = rows::get::<Heads>(kv, &(bucket_id, Tail(file.key.clone())))?;
     let head = head.filter(|head| !head.deleted && head.file_id == row.file_id && head.version == version);
     let Some(head) = head else { return Ok(None) };

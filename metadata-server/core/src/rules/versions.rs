@@ -13,7 +13,7 @@ use super::features::{RELEASE_0_2, RELEASE_0_3, RELEASE_0_5};
 use super::manifests::{change_versions, written_target};
 use super::serials::{self, Arrival};
 use super::usage::{self, Content, Part};
-use super::{edits, imports, locks, lower, published, saves, shared_bytes, versioning};
+use super::{edits, imports, links, locks, lower, published, publishing, saves, shared_bytes, versioning};
 use crate::authz::{self, AccessRequest};
 use crate::ops::ctx::{Ctx, Fault, refuse};
 use crate::policy::reference_target;
@@ -252,11 +252,18 @@ fn install_version(
         file.since = version;
         published::end_deleted(ctx, file_id)?;
     }
+    // A version that was deleted below feature level 13 has left no gap.
+    if let Some(old) = old.as_ref().filter(|old| !old.deleted && old.arrived_position > old.version)
+        && ctx.must_get::<Versions>(&(file_id, Newest(old.version)))?.displaced.is_some()
+    {
+        links::withdraw_later(ctx, &mut file, old.version)?;
+    }
     // The row may be that of a version which is copied or renamed.
     let own_id = versioning::gives_ids(target.bucket);
     let written_ms = written_ms(ctx)?;
     // Only a bucket that publishes all it gets does this, and there is none below feature level 6.
-    let is_published = target.bucket.publish != 0 && target.may_publish;
+    let is_published =
+        target.bucket.publish != 0 && target.may_publish && !publishing::is_left_out(ctx.kv(), target.key)?;
     let edit = edits::given(ctx, target.edit)?;
     let mut row = v1::VersionRow {
         own_id,

@@ -61,6 +61,8 @@ fn info(kv: &dyn KvRead, found: Numbered, position: u64) -> Result<v1::Publicati
         position,
         deleted,
         standalone: row.standalone,
+        published_as: String::new(),
+        renewed_position: row.renewed_position,
     })
 }
 
@@ -170,6 +172,9 @@ impl Session {
     }
 
     fn to_unpublish(&self, view: &StateView, request: &v1::UnpublishRequest) -> Result<ToEnd, DfsError> {
+        if request.replaced_by != 0 {
+            return self.to_replace(view, request);
+        }
         if request.root.is_empty() {
             return self.to_unpublish_at(view, request);
         }
@@ -178,6 +183,27 @@ impl Session {
         let after = LinkCursor::from_number(request.after);
         let ending = query::with_files_of_folders(view, self.viewer()?, found, None, after, most)?;
         self.to_end(view, ending, Vec::new(), more, 0)
+    }
+
+    fn to_replace(&self, view: &StateView, request: &v1::UnpublishRequest) -> Result<ToEnd, DfsError> {
+        let (most, mut replaced) = (MAX_UNPUBLISHED_AT_ONCE, Vec::new());
+        let found = query::replaced_publications(view, self.viewer()?, request.replaced_by, most)?;
+        for old in &found {
+            if old.1.stored_bytes == old.1.data_bytes
+                && query::has_name(view, old)?
+                && self.may_list(view, old)?
+            {
+                replaced.push(info(view, old.clone(), view.position().0)?);
+            }
+        }
+        if let Some(row) = query::publication(view, request.replaced_by)? {
+            let path = path_in(view, &row)?;
+            self.noted.is_about(|| path);
+        }
+        let (more, after) = (found.len() == most, LinkCursor::from_number(request.after));
+        let ending = query::with_files_of_folders(view, self.viewer()?, found, None, after, most)?;
+        let ToEnd { command, response } = self.to_end(view, ending, Vec::new(), more, 0)?;
+        Ok(ToEnd { command, response: v1::UnpublishResponse { replaced, ..response } })
     }
 
     /// `searched_to`: how far the queue of versions that are to be published was searched.
@@ -202,6 +228,7 @@ impl Session {
             searched_to: ending.next.map_or(searched_to, LinkCursor::number),
             remaining,
             follows_blocks: true,
+            replaced: Vec::new(),
         };
         Ok(ToEnd { command: v1::Unpublish { publications: ending.publications, waiting }, response })
     }
@@ -251,6 +278,11 @@ impl Session {
                 if !is_waiting {
                     // No key has a NUL, and what is listed has one behind its key.
                     let prefix = if request.below { folder.clone() } else { format!("{folder}\0") };
+                    for (moved, key) in query::folders_moved_below(view, id, &folder)? {
+                        let is_meant = request.below || key == folder;
+                        let is_listed = format!("{}\0", moved.1.key).starts_with(&prefix);
+                        found.extend((is_meant && !is_listed).then_some(moved));
+                    }
                     found.extend(query::publications_below(view, id, &prefix, None, left)?.0);
                 }
             }
@@ -304,9 +336,16 @@ impl Session {
             return Err(bad_page());
         }
         let after = Some(request.page.as_str()).filter(|page| !page.is_empty());
+        let (mut listed_prefix, mut moved_in) = (String::new(), Vec::new());
         let (found, next) = if request.root.is_empty() {
             let (name, prefix) = split_path(&request.prefix)?;
             let listing = query::listing(view, self.viewer()?, name.as_str(), prefix, Action::List)?;
+            if request.follow_renames {
+                listed_prefix = format!("/{}/{prefix}", name.as_str());
+                if after.is_none() {
+                    moved_in = listing.folders_moved_in(view)?;
+                }
+            }
             let after = match after {
                 Some(page) => Some(self.opened_publications_cursor(&listing, page)?.ok_or_else(bad_page)?),
                 None => None,
@@ -331,12 +370,31 @@ impl Session {
             }
             (seen, next.map(|(publisher, publication)| format!("{publisher}-{publication}")))
         };
-        let publications = found.into_iter().map(|found| info(view, found, position));
-        Ok(v1::ListPublicationsResponse {
-            publications: publications.collect::<Result<_, _>>()?,
-            next_page: next.unwrap_or_default(),
-            position,
-        })
+        let publications = moved_in.into_iter().chain(found).map(|found| match request.follow_renames {
+            true => self.info_at_present_path(view, found, position),
+            false => info(view, found, position),
+        });
+        let mut publications = publications.collect::<Result<Vec<_>, _>>()?;
+        publications.retain(|one| one.path.starts_with(&listed_prefix));
+        Ok(v1::ListPublicationsResponse { publications, next_page: next.unwrap_or_default(), position })
+    }
+
+    /// Names only paths that the caller may list.
+    fn info_at_present_path(
+        &self,
+        view: &StateView,
+        found: Numbered,
+        position: u64,
+    ) -> Result<v1::PublicationInfo, DfsError> {
+        let moved = query::moved_key(view, &found)?;
+        match moved.map(|key| (found.0, v1::PublicationRow { key, ..found.1.clone() })) {
+            Some(moved) if self.may_list(view, &moved)? => {
+                let published_as =
+                    if self.may_list(view, &found)? { path_in(view, &found.1)? } else { String::new() };
+                Ok(v1::PublicationInfo { published_as, ..info(view, moved, position)? })
+            }
+            _ => info(view, found, position),
+        }
     }
 
     fn may_list(&self, view: &StateView, found: &Numbered) -> Result<bool, DfsError> {
