@@ -6,9 +6,12 @@ use dfs_types::percent;
 
 use crate::operation::{COPY_SOURCE, VERSION_ID};
 use crate::scope::copied_object;
-use crate::{Operation, S3Request};
+use crate::{Operation, S3Request, Target};
 
 const BYPASS: &str = "s3:BypassGovernanceRetention";
+/// Only MinIO has these names. No request needs them, and a Deny of one stops its operation.
+const OF_MINIO: [(Operation, &str); 2] =
+    [(Operation::HeadBucket, "s3:HeadBucket"), (Operation::DeleteBucketCors, "s3:DeleteBucketCors")];
 
 /// One action on one resource.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,9 +25,56 @@ pub struct Permission {
     pub continues_upload: bool,
 }
 
-/// Every action that [`permissions`] can demand. Some stand several times.
-pub fn actions() -> impl Iterator<Item = &'static str> {
-    Operation::all().flat_map(|operation| [false, true].map(|named| action(operation, named))).chain([BYPASS])
+/// Every action of [`permissions`] and [`deniable_actions`], with what its resource names. Some stand several times.
+pub fn actions() -> impl Iterator<Item = (&'static str, Target)> {
+    // `DeleteObjects` is sent to a bucket, and has the actions of `DeleteObject` for each key.
+    let of_aws = Operation::all()
+        .filter(|operation| *operation != Operation::DeleteObjects)
+        .flat_map(|operation| [false, true].map(|named| (operation, action(operation, named))));
+    of_aws
+        .chain(OF_MINIO)
+        .map(|(operation, name)| (name, operation.row().target))
+        .chain([(BYPASS, Target::Object)])
+}
+
+/// The names by which a Deny stops a request, although the calls that serve it are authorized by other actions. `subresources` are
+/// those that the gateway has seen, of which SigV2 signs only some.
+pub fn deniable_actions(request: &S3Request, subresources: &[String]) -> Vec<&'static str> {
+    use Operation::*;
+    let unsigned = subresources.iter().filter(|name| request.parameter(name).is_none());
+    let unsigned: Vec<_> = unsigned.map(|name| (name.clone(), String::new())).collect();
+    let whole = (!unsigned.is_empty())
+        .then(|| S3Request { query: [&request.query[..], &unsigned[..]].concat(), ..request.clone() });
+    let Some(operation) = whole.and_then(|whole| whole.operation()).or_else(|| request.operation()) else {
+        return Vec::new();
+    };
+    let names_version = request.parameter(VERSION_ID).is_some_and(|version| !version.is_empty());
+    let own = action(operation, names_version);
+    // These are authorized by their own names. No Deny of a bucket's policy keeps its owner from repairing it.
+    let is_exact = matches!(own, "s3:GetObject" | "s3:PutObject" | "s3:DeleteObject")
+        || matches!(
+            operation,
+            ListBuckets
+                | CreateBucket
+                | ListObjects
+                | ListObjectsV2
+                | ListObjectVersions
+                | ListMultipartUploads
+                | DeleteObjects
+                | GetBucketPolicy
+                | PutBucketPolicy
+                | DeleteBucketPolicy
+        );
+    let of_minio = OF_MINIO.into_iter().filter(|(known, _)| *known == operation).map(|(_, name)| name);
+    let of_content = (operation == GetObjectAttributes && names_version).then(|| action(GetObject, true));
+    (!is_exact).then_some(own).into_iter().chain(of_content).chain(of_minio).collect()
+}
+
+/// The subresources in a query that is not decoded yet.
+pub fn subresources(query: &str) -> Vec<String> {
+    let query = percent::query(query).unwrap_or_default();
+    let known: BTreeSet<&str> = Operation::all().map(Operation::subresource).collect();
+    known.into_iter().filter(|known| query.iter().any(|(name, _)| name == known)).map(str::to_owned).collect()
 }
 
 /// `is_sigv2`: the request may have more in its query than was signed. `DeleteObjects` needs nothing here, because its keys

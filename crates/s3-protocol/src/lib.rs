@@ -5,7 +5,7 @@
 //! - [`canonical`]: the signed text of an HTTP request. [`sigv4`], [`sigv2`]: what that text says, and whether a secret has
 //!   signed it. [`validity`]: for how long it is good. [`sigv4_keys`]: a cache of signing keys.
 //! - [`post_policy`]: the policies of POST Object. [`bucket_policy`]: the JSON of bucket policies. [`dates`]: times as text.
-//! - [`minio_policy`]: MinIO's policies as ours.
+//! - [`policy_check`]: the parts of a policy that no request matches. [`minio_policy`]: MinIO's policies as ours.
 //! - [`etag`], [`stored_headers`], [`encoded_words`]: what is kept of an object beside its content.
 //! - [`notification`]: the events that rules ask for. [`event_record`]: their JSON.
 //! - [`minio_admin`]: the commands of `mc admin` that are supported.
@@ -25,6 +25,7 @@ pub mod minio_admin;
 pub mod minio_policy;
 pub mod notification;
 pub mod operation;
+pub mod policy_check;
 pub mod post_policy;
 pub mod request;
 pub mod route;

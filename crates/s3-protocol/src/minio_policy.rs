@@ -3,8 +3,8 @@
 //! `actions` has what MinIO asks for each operation, `resources` how it matches buckets, and `conditions` what can be
 //! evaluated here. `renames` prepares a policy for buckets with new names, and `anonymous` reads bucket policies.
 //!
-//! An Allow is only ever narrowed, and a Deny only ever widened. Either leaves a note. `list_rights` finds the one exception, which
-//! takes two policies.
+//! An Allow is only ever narrowed, and a Deny only ever widened. Either leaves a note. A Deny holds wherever MinIO or AWS would
+//! apply it.
 
 mod actions;
 mod anonymous;
@@ -15,11 +15,13 @@ mod resources;
 #[cfg(test)]
 mod tests;
 
+use dfs_proto::v1;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::bucket_policy::{Effect, Names, OneOrMany};
+use crate::policy_check;
 use actions::{Actions, EVERY, ResourceKind};
 pub use anonymous::anonymous_statement;
 use conditions::Conditions;
@@ -75,10 +77,14 @@ pub fn translate(document: &str, renamed: &dyn Fn(&str) -> Option<String>) -> Re
     {
         return Err(format!("its Version is {version:?}: write \"2012-10-17\""));
     }
-    let (mut statements, mut notes) = (Vec::new(), Vec::new());
+    let (mut statements, mut notes, mut denies) = (Vec::new(), Vec::new(), Vec::new());
     for statement in document.statement.iter().flat_map(|all| &all.0) {
         statements.extend(statement.translate(renamed, &mut notes)?);
+        denies.extend(statement.deny_to_check());
     }
+    notes.extend(
+        policy_check::deny_flaw(&denies, None).map(|why| format!("a part of a Deny {INEXACT}: {why}")),
+    );
     notes.sort();
     notes.dedup();
     Ok(Translation { document: json!({"Version": "2012-10-17", "Statement": statements}).to_string(), notes })
@@ -133,6 +139,25 @@ impl Statement {
         format!("{part} {INEXACT}, {outcome}")
     }
 
+    /// A Deny with its actions as they were written, because the translation leaves out those without a resource.
+    fn deny_to_check(&self) -> Option<v1::PolicyStatement> {
+        let notes = &mut Vec::new();
+        let resources = resources::patterns(self, true, notes).ok().filter(|_| self.denies())?;
+        let of_prefix =
+            Conditions::read(self, Some(&|_| None), notes)?.need_prefix().then(|| v1::PolicyCondition {
+                test: v1::PolicyTest::Like.into(),
+                fact: "s3:prefix".to_owned(),
+                ..Default::default()
+            });
+        Some(v1::PolicyStatement {
+            denies: true,
+            principals: Vec::new(),
+            actions: texts(&self.action).iter().map(|pattern| pattern.to_ascii_lowercase()).collect(),
+            resources,
+            conditions: of_prefix.into_iter().collect(),
+        })
+    }
+
     /// Buckets and objects get separate statements, because one pattern can name other buckets here than at MinIO.
     fn translate(
         &self,
@@ -143,7 +168,8 @@ impl Statement {
         if actions.is_empty() {
             return Ok(Vec::new());
         }
-        let resources = Resources::of_identity(&resources::patterns(self, true, notes)?, renamed);
+        let resources =
+            Resources::of_identity(&resources::patterns(self, true, notes)?, self.denies(), renamed);
         let Some(conditions) = Conditions::read(self, Some(renamed), notes) else { return Ok(Vec::new()) };
         let of_listings = conditions.need_prefix();
         if actions.is_every()
@@ -156,13 +182,6 @@ impl Statement {
         let mut of_buckets = here(ResourceKind::Bucket);
         if resources.name_server() {
             of_buckets.extend(here(ResourceKind::Server));
-        }
-        for (kind, patterns) in
-            [(ResourceKind::Bucket, &resources.buckets), (ResourceKind::Object, &resources.objects)]
-        {
-            if !patterns.is_empty() && !of_listings {
-                actions.note_parts(kind, notes);
-            }
         }
         if !resources.buckets.is_empty() {
             actions.note_version_listing(notes);

@@ -71,7 +71,11 @@ pub(crate) fn question(gateway: &Gateway, head: &Parts) -> Result<(AdmitRequest,
     let host_bucket =
         virtual_host::bucket(&head.uri, &head.headers, &gateway.behaviour.hosts)?.unwrap_or_default();
     let (shown, body) = shown(head, &host_bucket)?;
-    let request = AdmitRequest { host_bucket, ..showing(shown, head) };
+    let subresources = match shown {
+        Shown::V2(_) => s3_protocol::iam::subresources(head.uri.query().unwrap_or_default()),
+        _ => Vec::new(),
+    };
+    let request = AdmitRequest { host_bucket, subresources, ..showing(shown, head) };
     Ok((request, body))
 }
 

@@ -3,7 +3,8 @@
 //! Wildcards are spelled out, because they match more here: `s3:Put*` would let a writer give itself an ACL that reads.
 
 use super::resources::matches;
-use super::{ADMINISTRATION, Statement, texts};
+use super::{ADMINISTRATION, INEXACT, Statement, texts};
+use crate::{Target, iam};
 
 pub(super) const EVERY: &str = "*";
 pub(super) const LISTINGS: [&str; 3] = ["ListBucket", "ListBucketVersions", "ListBucketMultipartUploads"];
@@ -51,7 +52,7 @@ const CARRIED: [(&str, ResourceKind, &str); 13] = [
     ("PutBucketOwnershipControls", ResourceKind::Bucket, "PutBucketPolicy"),
     ("PutObjectAcl", ResourceKind::Contents, "PutBucketPolicy"),
 ];
-/// MinIO asks for the first name, and here the operation goes with the last.
+/// MinIO asks for the first name, and here an Allow of the last includes the operation.
 pub(super) const PARTS: [(&str, ResourceKind, &str); 8] = [
     ("AbortMultipartUpload", ResourceKind::Object, "PutObject"),
     ("ListMultipartUploadParts", ResourceKind::Object, "PutObject"),
@@ -100,6 +101,11 @@ impl<'s> Actions<'s> {
         for pattern in named.iter().chain(excepted) {
             if ["admin:", "kms:", "sts:"].iter().any(|service| pattern.starts_with(service)) {
                 notes.extend((!denies && excepted.is_empty()).then(|| ADMINISTRATION.to_owned()));
+                if denies && excepted.is_empty() && matches(pattern, "sts:AssumeRole") {
+                    notes.push(format!(
+                        "a Deny of sts:AssumeRole {INEXACT}: every key can get temporary credentials"
+                    ));
+                }
             } else if !known().any(|action| names(std::slice::from_ref(pattern), action)) {
                 let is_of_s3 = pattern.split_once(':').is_none_or(|(one, _)| one.eq_ignore_ascii_case("s3"));
                 if is_of_s3 && (denies || named.is_empty()) {
@@ -136,17 +142,29 @@ impl<'s> Actions<'s> {
                 found.push(action);
             }
         }
+        if self.denies {
+            let parts = PARTS.into_iter().filter(|(part, of, _)| *of == kind && self.has(part));
+            for action in parts.map(|(part, ..)| part).chain(self.at_aws(kind)) {
+                if !found.iter().any(|known| known.eq_ignore_ascii_case(action)) {
+                    found.push(action);
+                }
+            }
+        }
         found.retain(|action| !only_listings || LISTINGS.contains(action));
         found
     }
 
-    /// A Deny of a part is not widened: who forbids aborting an upload does not mean to forbid all writes.
-    pub fn note_parts(&self, kind: ResourceKind, notes: &mut Vec<String>) {
-        for (part, of, whole) in PARTS {
-            if self.denies && of == kind && self.has(part) && !self.has(whole) {
-                notes.push(format!("its Deny of s3:{part} has no effect: here s3:{whole} includes that"));
-            }
-        }
+    /// The actions here that its `Action` matches by their own names.
+    fn at_aws(&self, kind: ResourceKind) -> Vec<&'static str> {
+        let target = match kind {
+            ResourceKind::Server => Target::Service,
+            ResourceKind::Bucket => Target::Bucket,
+            ResourceKind::Object => Target::Object,
+            ResourceKind::Contents => return Vec::new(),
+        };
+        let is_named = |name: &str| self.named.iter().any(|pattern| matches(pattern, name));
+        let named = iam::actions().filter(|(name, of)| *of == target && is_named(name));
+        named.map(|(name, _)| name.trim_start_matches("s3:")).collect()
     }
 
     /// MinIO lists versions if either action is allowed and not denied, which no pair of statements can say.

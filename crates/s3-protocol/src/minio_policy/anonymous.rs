@@ -46,11 +46,13 @@ pub fn anonymous_statement(
     let mut names = Vec::new();
     for kind in [ResourceKind::Bucket, ResourceKind::Object].into_iter().filter(|kind| kinds.contains(kind)) {
         names.extend(actions.here(kind, false));
-        actions.note_parts(kind, notes);
     }
     if statement.denies() {
         let of_listings = conditions.need_prefix();
-        names.retain(|name| ALLOWABLE.contains(name) && (!of_listings || LISTINGS.contains(name)));
+        let is_part = |name: &str| PARTS.iter().any(|(part, ..)| *part == name);
+        names.retain(|name| {
+            (ALLOWABLE.contains(name) || is_part(name)) && (!of_listings || LISTINGS.contains(name))
+        });
         conditions.0.insert(("Null".to_owned(), USERNAME.to_owned()), vec!["true".to_owned()]);
     } else {
         names.retain(|name| actions.has(name));
@@ -67,7 +69,11 @@ pub fn anonymous_statement(
         let parts: Vec<&str> = parts.filter(|part| *part != "GetObjectVersionAttributes").collect();
         names.extend(parts);
     }
-    if actions.is_every() && !names.is_empty() {
+    // The cluster refuses a Deny of `s3:*` that names no object.
+    if actions.is_every()
+        && !names.is_empty()
+        && (!statement.denies() || kinds.contains(&ResourceKind::Object))
+    {
         names = vec![EVERY];
     }
     Ok(statement.written(&names, &resources, &conditions).map(|mut written| {

@@ -79,12 +79,17 @@ fn exact(
         _ => None,
     };
     let values = values.as_array().map_or(std::slice::from_ref(values), Vec::as_slice);
-    let values: Vec<String> = values.iter().map(text).collect::<Option<_>>()?;
+    let mut values: Vec<String> = values.iter().map(text).collect::<Option<_>>()?;
+    if matches!(operator, "Bool" | "Null") {
+        values.iter_mut().for_each(|value| value.make_ascii_lowercase());
+    }
     let all = |test: &dyn Fn(&str) -> bool| values.iter().all(|value| test(value));
     let are_flags = all(&|value| value == "true" || value == "false");
     let plain = operator.strip_suffix("IfExists").unwrap_or(operator);
-    let compares =
-        STRING_OPERATORS.contains(&plain) && (!plain.ends_with("Like") || all(&|value| !value.contains('?')));
+    let takes_star_literally = denies && plain == "StringEquals" && !all(&|value| !value.contains('*'));
+    let compares = STRING_OPERATORS.contains(&plain)
+        && !takes_star_literally
+        && (!plain.ends_with("Like") || all(&|value| !value.contains('?')));
     let tests_value = compares || (operator == "Null" && are_flags);
     let keeps_bucket =
         |value: &str| of_user.is_none_or(|renamed| renamed(split(value.trim_start_matches('/')).0).is_none());

@@ -44,7 +44,7 @@ fn rights_of(statement: &Statement) -> Option<Vec<ListRight>> {
     let (objects, versions) = (actions.has("ListBucket"), actions.has("ListBucketVersions"));
     let patterns = resources::patterns(statement, true, notes).ok().filter(|_| objects || versions)?;
     let is_conditional = statement.condition.as_ref().is_some_and(|all| !all.0.is_empty());
-    let buckets = Resources::of_identity(&patterns, &|_| None).buckets.into_iter();
+    let buckets = Resources::of_identity(&patterns, false, &|_| None).buckets.into_iter();
     Some(buckets.map(|bucket| ListRight { bucket, objects, versions, is_conditional }).collect())
 }
 

@@ -1,12 +1,14 @@
 //! The resources of a statement. Patterns are without their ARN's start.
 //!
 //! For a user's request about a bucket, MinIO compares a pattern with `BUCKET/`, and with `BUCKET` only letter by letter. So
-//! `photos/*` and `*/*` name buckets too, and `*tos` names none.
+//! `photos/*` and `*/*` name buckets too, and `*tos` names none. In a Deny it does, as at AWS.
 
 use std::collections::BTreeSet;
 
+use super::actions::{Actions, ResourceKind};
 use super::conditions::resolve;
 use super::{Statement, texts};
+use crate::policy_check::{intended, names_bucket};
 
 pub(super) const ARN: &str = "arn:aws:s3:::";
 
@@ -44,7 +46,26 @@ pub(super) fn patterns(
             patterns.push(resolved.replace('?', "*"));
         }
     }
-    Ok(patterns)
+    if !statement.denies() {
+        return Ok(patterns);
+    }
+    let is_about_objects =
+        !Actions::read(statement, &mut Vec::new())?.here(ResourceKind::Object, false).is_empty();
+    let mut repaired = Vec::new();
+    for pattern in &patterns {
+        let meant = intended(pattern, &patterns, is_about_objects).unwrap_or_else(|| pattern.clone());
+        if !names_bucket(&meant) {
+            notes.push(format!("the resource {pattern:?} {}, because it names no bucket", super::INEXACT));
+            continue;
+        }
+        if meant != *pattern {
+            notes.push(
+                statement.inexact(&format!("the resource {pattern:?}, which does not protect {meant},")),
+            );
+        }
+        repaired.push(meant);
+    }
+    Ok(repaired)
 }
 
 pub(super) fn pattern_of(resource: &str) -> Option<&str> {
@@ -73,7 +94,7 @@ fn add(list: &mut Vec<String>, pattern: &str) {
 }
 
 impl Resources {
-    pub fn of_identity(patterns: &[String], renamed: &dyn Fn(&str) -> Option<String>) -> Self {
+    pub fn of_identity(patterns: &[String], denies: bool, renamed: &dyn Fn(&str) -> Option<String>) -> Self {
         let mut resources = Self { buckets: Vec::new(), objects: Vec::new() };
         for pattern in patterns {
             let (bucket, rest) = split(pattern);
@@ -81,7 +102,7 @@ impl Resources {
             let bucket = is_literal.then(|| renamed(bucket)).flatten().unwrap_or_else(|| bucket.to_owned());
             let names_bucket = match rest.strip_prefix('/') {
                 Some(key) => is_stars(key),
-                None => bucket.ends_with('*') || !bucket.contains('*'),
+                None => denies || bucket.ends_with('*') || !bucket.contains('*'),
             };
             if names_bucket {
                 add(&mut resources.buckets, &bucket);
@@ -119,7 +140,10 @@ impl Resources {
         };
         let mut merged = buckets.clone();
         objects.iter().for_each(|object| add(&mut merged, object));
-        (buckets.iter().all(adds_no_object) && objects.iter().all(adds_no_bucket)).then_some(merged)
+        // The cluster refuses a Deny of `s3:*` that names no object.
+        let is_accepted = !denies || !objects.is_empty();
+        (is_accepted && buckets.iter().all(adds_no_object) && objects.iter().all(adds_no_bucket))
+            .then_some(merged)
     }
 }
 

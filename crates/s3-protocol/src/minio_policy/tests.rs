@@ -112,9 +112,31 @@ fn not_action_is_spelled_out() {
 }
 
 #[test]
-fn a_deny_of_a_part_is_named_and_not_widened() {
-    check("Deny AbortMultipartUpload,GetObjectRetention b/a", &[], 2);
-    check("Deny AbortMultipartUpload,PutObject b/a", &["Deny PutObject b/a"], 0);
+fn a_deny_holds_wherever_minio_or_aws_applies_it() {
+    check(
+        "Deny AbortMultipartUpload,GetObjectRetention b/a",
+        &["Deny AbortMultipartUpload,GetObjectRetention b/a"],
+        0,
+    );
+    check(
+        "Deny DeleteB* b",
+        &["Deny DeleteBucket,DeleteBucketPolicy,DeleteBucketCors,DeleteBucketWebsite b"],
+        0,
+    );
+    check("Deny GetBucketTagging *ed", &["Deny GetBucketTagging *ed"], 0);
+}
+
+#[test]
+fn a_deny_that_would_protect_nothing_is_widened_or_named() {
+    for slip in ["b/hr/", "s3://b/hr/*", "B/hr/*"] {
+        check(&format!("Deny PutObject {slip}"), &["Deny PutObject b/hr/*"], 1);
+    }
+    check("Deny PutObject b", &[], 1);
+    check(
+        "Deny PutObject b/* Bool aws:SecureTransport False",
+        &["Deny PutObject b/* Bool aws:SecureTransport false"],
+        0,
+    );
 }
 
 #[test]

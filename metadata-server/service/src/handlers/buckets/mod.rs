@@ -13,5 +13,4 @@ mod lifecycle;
 mod new_owner;
 pub(crate) mod policy_document;
 mod policy_estimate;
-mod policy_scope;
 mod website;

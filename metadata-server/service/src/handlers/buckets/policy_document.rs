@@ -19,9 +19,10 @@ use metadata_core::authz::policies::{
 use metadata_core::authz::{EVERYONE, S3Action};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
-use s3_protocol::bucket_policy::{Effect, PolicyDocument, Principal, Statement, Value};
+use s3_protocol::bucket_policy::{Effect, Names, OneOrMany, PolicyDocument, Principal, Statement, Value};
+use s3_protocol::policy_check;
 
-/// Actions that are included in another one here. A statement can name them only together with that one.
+/// Actions that are included in another one here. An Allow can name them only together with that one.
 pub(crate) const IMPLIED: &[(&str, S3Action)] = &[
     ("s3:abortmultipartupload", S3Action::PutObject),
     ("s3:deleteobjectversiontagging", S3Action::DeleteObjectTagging),
@@ -56,7 +57,7 @@ pub(crate) fn refused(why: impl fmt::Display) -> DfsError {
 }
 
 /// Reads the document of a policy for this bucket, when it is set. A stored policy is enforced by its statements, and is never
-/// read again, so a stricter check here does not affect it.
+/// read again. If it would fail a stricter check, the cluster's health has a finding.
 ///
 /// # Errors
 /// `invalid_argument` with what cannot be expressed.
@@ -70,10 +71,20 @@ pub fn read(kv: &dyn KvRead, bucket: &str, text: &str) -> Result<v1::BucketPolic
     check_version(document.version.as_deref())?;
     let statements = document.statement.0.iter().map(|one| statement(kv, bucket, one));
     let statements: Vec<v1::PolicyStatement> = statements.collect::<Result<_, _>>()?;
+    check_denies(&statements, Some(bucket))?;
+    for statement in &statements {
+        let unmatched = |pattern: &String| policy_check::unmatched(statement, pattern, Some(bucket));
+        statement.actions.iter().find_map(unmatched).map_or(Ok(()), |why| Err(refused(why)))?;
+    }
     if statements.iter().any(is_of_level_9) {
         require_level(kv, RELEASE_0_9)?;
     }
     Ok(v1::BucketPolicy { document: text.to_owned(), statements })
+}
+
+/// Refuses a Deny that protects less than it seems to. `bucket` is that of a bucket policy.
+pub(crate) fn check_denies(statements: &[v1::PolicyStatement], bucket: Option<&str>) -> Result<(), DfsError> {
+    policy_check::deny_flaw(statements, bucket).map_or(Ok(()), |why| Err(refused(why)))
 }
 
 pub(crate) fn check_version(version: Option<&str>) -> Result<(), DfsError> {
@@ -87,31 +98,15 @@ pub(crate) fn check_version(version: Option<&str>) -> Result<(), DfsError> {
 
 fn statement(kv: &dyn KvRead, bucket: &str, read: &Statement) -> Result<v1::PolicyStatement, DfsError> {
     let denies = read.effect == Effect::Deny;
-    let mut conditions = Vec::new();
-    for (test, facts) in &read.condition.0 {
-        for (fact, values) in &facts.0 {
-            conditions.push(condition(denies, test, fact, &values.0)?);
-        }
-    }
+    let conditions = conditions(denies, &read.condition)?;
     let resources = read.resource.0.iter().map(|text| resource(bucket, text));
-    let statement = v1::PolicyStatement {
+    Ok(v1::PolicyStatement {
         denies,
         principals: principals(kv, denies, &read.principal)?,
-        actions: actions(denies, &read.action.0)?,
+        actions: actions(bucket, denies, &read.action.0)?,
         resources: resources.collect::<Result<_, _>>()?,
         conditions,
-    };
-    for (text, pattern) in read.action.0.iter().zip(&statement.actions) {
-        super::policy_scope::check(bucket, &statement, text, &named_by(pattern)).map_err(refused)?;
-    }
-    Ok(statement)
-}
-
-fn named_by(pattern: &str) -> Vec<S3Action> {
-    let is_named = |action: &S3Action| {
-        fits(pattern, &action.as_str().to_ascii_lowercase()) || IMPLIED.contains(&(pattern, *action))
-    };
-    S3Action::ALL.iter().copied().filter(is_named).collect()
+    })
 }
 
 fn principals(kv: &dyn KvRead, denies: bool, read: &Principal) -> Result<Vec<Bytes>, DfsError> {
@@ -156,15 +151,18 @@ fn user(kv: &dyn KvRead, denies: bool, text: &str) -> Result<Bytes, DfsError> {
     Ok(row.ok_or_else(missing)?.principal_id)
 }
 
-fn actions(denies: bool, texts: &[String]) -> Result<Vec<String>, DfsError> {
+fn actions(bucket: &str, denies: bool, texts: &[String]) -> Result<Vec<String>, DfsError> {
     let patterns: Vec<String> = texts.iter().map(|text| text.to_ascii_lowercase()).collect();
     for (text, pattern) in texts.iter().zip(&patterns) {
         no_question_mark(text)?;
+        if denies && policy_check::is_action(pattern, Some(bucket)) {
+            continue;
+        }
         let named = |action: &S3Action| fits(pattern, &action.as_str().to_ascii_lowercase());
         let fitting = S3Action::ALL.iter().find(|action| named(action));
         let beside = IMPLIED.iter().find(|(name, _)| name == pattern).map(|(_, action)| action);
         match (fitting, beside) {
-            (Some(action), _) if !pattern.contains('*') && !denies && action.is_for_managers() => {
+            (Some(action), _) if !pattern.contains('*') && action.is_for_managers() => {
                 let remedy = ": `dfsctl bucket share BUCKET USER --manage` lets others do it";
                 let error = refused(format!("{text} is for those who manage the bucket"));
                 return Err(error.with_remedy(remedy, [Step::new("add_manager", &[])]));
@@ -195,7 +193,21 @@ fn resource(bucket: &str, text: &str) -> Result<String, DfsError> {
     Ok(pattern.to_owned())
 }
 
-pub(crate) fn condition(
+/// `denies_everywhere`: the statement is a Deny that must also bind requests which are not made with S3.
+pub(crate) fn conditions(
+    denies_everywhere: bool,
+    read: &Names<Names<OneOrMany<Value>>>,
+) -> Result<Vec<v1::PolicyCondition>, DfsError> {
+    let mut found = Vec::new();
+    for (operator, facts) in &read.0 {
+        for (fact, values) in &facts.0 {
+            found.push(condition(denies_everywhere, operator, fact, &values.0)?);
+        }
+    }
+    Ok(found)
+}
+
+fn condition(
     denies: bool,
     operator: &str,
     fact: &str,
@@ -218,13 +230,22 @@ pub(crate) fn condition(
     if !fits_fact || values.is_empty() {
         return Err(refused(format!("{operator} cannot be used with {fact}")));
     }
+    let takes_flags = operator.starts_with("Bool") || test == PolicyTest::Absent;
     let values: Vec<String> = values
         .iter()
         .map(|value| match value {
+            Value::Text(text) if takes_flags => text.to_ascii_lowercase(),
             Value::Text(text) => text.clone(),
             Value::Flag(flag) => flag.to_string(),
         })
         .collect();
+    if let Some(value) =
+        values.iter().find(|value| takes_flags && !["true", "false"].contains(&value.as_str()))
+    {
+        return Err(refused(format!(
+            "{operator} compares {fact} with {value:?}: write \"true\" or \"false\""
+        )));
+    }
     values.iter().try_for_each(|text| check_variables(text))?;
     if matches!(test, PolicyTest::Like | PolicyTest::NotLike) {
         values.iter().try_for_each(|text| no_question_mark(text))?;
@@ -322,6 +343,8 @@ mod tests {
                 (PolicyTest::NotEquals, true, "s3:x-amz-acl", "private"),
             ]
         );
+        let plain = with("Condition", r#"{"Bool": {"aws:SecureTransport": "False"}}"#).unwrap();
+        assert_eq!(plain.conditions[0].values, ["false"]);
         let tagged = with("Condition", r#"{"StringEquals": {"S3:existingObjectTag/Team": "red"}}"#).unwrap();
         assert_eq!(tagged.conditions[0].fact, "s3:ExistingObjectTag/Team");
         for actions in [
@@ -367,7 +390,7 @@ mod tests {
                 ("GetObject ListBucket", "photos photos/a"),
                 ("GetObject ListBucket", "photos*"),
                 ("GetBucketLocation", "photos"),
-                ("*", "photos"),
+                ("*", "photos photos/a"),
                 ("*", "photos/*"),
             ] {
                 read(effect, actions, resources, "").expect(actions);
@@ -415,6 +438,7 @@ mod tests {
             ("Condition", r#"{"StringEquals": {"aws:SourceVpc": "here"}}"#),
             ("Condition", r#"{"StringEquals": {"s3:RequestObjectTag/a": "b"}}"#),
             ("Condition", r#"{"StringEquals": {"aws:SourceIp": "10.0.0.1"}}"#),
+            ("Condition", r#"{"Bool": {"aws:SecureTransport": "flase"}}"#),
             ("Condition", r#"{"NullIfExists": {"s3:prefix": true}}"#),
             ("Condition", r#"{"DateLessThan": {"aws:CurrentTime": "2030-01-01"}}"#),
             ("Condition", r#"{"StringLike": {"s3:prefix": "a?"}}"#),

@@ -3,12 +3,12 @@
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
-use metadata_core::authz::policies::{SECURE_TRANSPORT, TAG_FACT, check_condition, fits};
+use metadata_core::authz::policies::{SECURE_TRANSPORT, TAG_FACT, check_condition};
 use s3_protocol::bucket_policy::{Effect, PolicyDocument, SessionStatement};
-use s3_protocol::iam;
+use s3_protocol::policy_check;
 
 use crate::handlers::buckets::policy_document::{
-    check_variables, check_version, condition, no_question_mark, refused,
+    check_denies, check_variables, check_version, conditions, no_question_mark, refused,
 };
 
 /// Facts that a member does not know when it gives a ticket, or not for each way to make a copy.
@@ -29,11 +29,27 @@ fn statements(text: &str) -> Result<Vec<v1::PolicyStatement>, DfsError> {
     if document.statement.0.is_empty() {
         return Err(refused("it has no statement"));
     }
-    document.statement.0.iter().filter_map(|read| statement(read).transpose()).collect()
+    // Only requests to S3 come with a session, so a Deny can depend on all that an Allow can.
+    let statements = document.statement.0.iter().filter_map(|read| statement(read, false).transpose());
+    let statements: Vec<v1::PolicyStatement> = statements.collect::<Result<_, _>>()?;
+    for condition in statements.iter().flat_map(|statement| &statement.conditions) {
+        if UNKNOWN_FACTS.iter().any(|unknown| condition.fact.starts_with(unknown)) {
+            return Err(refused(format!(
+                "a session policy cannot have conditions about {:?}",
+                condition.fact
+            )));
+        }
+        check_condition(condition)?;
+    }
+    check_denies(&statements, None)?;
+    Ok(statements)
 }
 
-/// None: it is about nothing that a cluster does, such as KMS.
-fn statement(read: &SessionStatement) -> Result<Option<v1::PolicyStatement>, DfsError> {
+/// A statement of a session, IAM or key policy. None: it is about nothing that a cluster does, such as KMS.
+pub(crate) fn statement(
+    read: &SessionStatement,
+    binds_everywhere: bool,
+) -> Result<Option<v1::PolicyStatement>, DfsError> {
     let denies = read.effect == Effect::Deny;
     if read.action.0.is_empty() || read.resource.0.is_empty() {
         return Err(refused("a statement needs actions and resources"));
@@ -43,18 +59,7 @@ fn statement(read: &SessionStatement) -> Result<Option<v1::PolicyStatement>, Dfs
     if actions.is_empty() {
         return Ok(None);
     }
-    let mut conditions = Vec::new();
-    for (test, facts) in &read.condition.0 {
-        for (fact, values) in &facts.0 {
-            // Only requests to S3 come with a session, so a Deny can depend on all that an Allow can.
-            let condition = condition(false, test, fact, &values.0)?;
-            if UNKNOWN_FACTS.iter().any(|unknown| condition.fact.starts_with(unknown)) {
-                return Err(refused(format!("only a bucket policy can have conditions about {fact:?}")));
-            }
-            check_condition(&condition)?;
-            conditions.push(condition);
-        }
-    }
+    let conditions = conditions(denies && binds_everywhere, &read.condition)?;
     let resources = read.resource.0.iter().map(|text| resource(text)).collect::<Result<_, _>>()?;
     Ok(Some(v1::PolicyStatement { denies, principals: Vec::new(), actions, resources, conditions }))
 }
@@ -63,19 +68,23 @@ fn statement(read: &SessionStatement) -> Result<Option<v1::PolicyStatement>, Dfs
 pub(crate) fn action(denies: bool, text: &str) -> Result<Option<String>, DfsError> {
     no_question_mark(text)?;
     let pattern = text.to_ascii_lowercase();
-    if iam::actions().any(|known| fits(&pattern, &known.to_ascii_lowercase())) {
+    if policy_check::is_action(&pattern, None) {
         return Ok(Some(pattern));
     }
     let is_service =
         |name: &str| !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-');
     match pattern.split_once(':') {
         // A misspelt Deny would protect nothing.
-        Some((service, _)) if is_service(service) && (service != "s3" || !denies) => Ok(None),
-        _ => Err(refused(format!("no request needs the action {text:?}"))),
+        Some((service, _))
+            if is_service(service) && (!denies || policy_check::is_of_absent_service(&pattern)) =>
+        {
+            Ok(None)
+        }
+        _ => Err(refused(format!("no request needs the action {text:?}: correct it, or take it out"))),
     }
 }
 
-pub(crate) fn resource(text: &str) -> Result<String, DfsError> {
+fn resource(text: &str) -> Result<String, DfsError> {
     no_question_mark(text)?;
     check_variables(text)?;
     match text.splitn(6, ':').collect::<Vec<_>>()[..] {

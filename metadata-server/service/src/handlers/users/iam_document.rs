@@ -1,15 +1,16 @@
-//! Reads the JSON of an IAM policy. A statement that cannot be evaluated refuses the whole policy. An action without an effect is
-//! accepted with a warning, because policies from elsewhere name actions that this cluster does not have.
+//! Reads the JSON of an IAM policy. A statement that cannot be evaluated refuses the whole policy, and so does a Deny without
+//! an effect. Such an Allow is accepted with a warning, because policies from elsewhere name actions that this cluster does not have.
 
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use dfs_types::limits::MAX_IAM_POLICY_BYTES;
+use metadata_core::authz::iam;
 use metadata_core::authz::policies::fits;
-use metadata_core::authz::{S3Action, iam};
 use s3_protocol::bucket_policy::{Effect, PolicyDocument, SessionStatement};
+use s3_protocol::policy_check;
 
-use crate::handlers::buckets::policy_document::{IMPLIED, check_version, condition, refused};
-use crate::handlers::gateway::session_document::{action, resource};
+use crate::handlers::buckets::policy_document::{IMPLIED, check_denies, check_version, refused};
+use crate::handlers::gateway::session_document::{action, statement};
 
 const MAX_WARNINGS: usize = 20;
 
@@ -34,10 +35,20 @@ fn document(text: &str) -> Result<ReadPolicy, DfsError> {
     check_version(document.version.as_deref())?;
     let (mut statements, mut warnings) = (Vec::new(), Vec::new());
     for read in &document.statement.0 {
-        statements.extend(statement(read, &mut warnings)?);
+        statements.extend(statement(read, true)?);
+        let idle =
+            read.action.0.iter().filter(|text| matches!(action(read.effect == Effect::Deny, text), Ok(None)));
+        warnings
+            .extend(idle.map(|text| format!("no request needs the action {text:?}, so it has no effect")));
     }
     let content = v1::IamDocument { json: text.to_owned().into(), statements };
     iam::check(&content).map_err(|error| refused(error.message))?;
+    check_denies(&content.statements, None)?;
+    for statement in &content.statements {
+        warnings.extend(
+            statement.actions.iter().filter_map(|pattern| policy_check::unmatched(statement, pattern, None)),
+        );
+    }
     warnings.extend(without_carrier(&content.statements));
     if content.statements.is_empty() {
         warnings.push("the policy allows and denies nothing".to_owned());
@@ -51,67 +62,14 @@ fn document(text: &str) -> Result<ReadPolicy, DfsError> {
     Ok(ReadPolicy { content, warnings })
 }
 
-/// None: it is about nothing that a cluster does.
-fn statement(
-    read: &SessionStatement,
-    warnings: &mut Vec<String>,
-) -> Result<Option<v1::PolicyStatement>, DfsError> {
-    let denies = read.effect == Effect::Deny;
-    if read.action.0.is_empty() || read.resource.0.is_empty() {
-        return Err(refused("a statement needs actions and resources"));
-    }
-    let mut actions = Vec::new();
-    for text in &read.action.0 {
-        match action(denies, text)? {
-            Some(pattern) => actions.push(pattern),
-            None => warnings.push(format!("no request needs the action {text:?}, so it has no effect")),
-        }
-    }
-    if actions.is_empty() {
-        return Ok(None);
-    }
-    let mut conditions = Vec::new();
-    for (test, facts) in &read.condition.0 {
-        for (fact, values) in &facts.0 {
-            conditions.push(condition(denies, test, fact, &values.0)?);
-        }
-    }
-    let resources: Vec<String> =
-        read.resource.0.iter().map(|text| resource(text)).collect::<Result<_, _>>()?;
-    warnings.extend(without_resource(&actions, &resources));
-    Ok(Some(v1::PolicyStatement { denies, principals: Vec::new(), actions, resources, conditions }))
-}
-
-/// Warns of the commonest slip: an action on objects with only the bucket as its resource, or the other way round.
-fn without_resource<'a>(actions: &'a [String], resources: &[String]) -> impl Iterator<Item = String> + 'a {
-    let has_files = resources.iter().any(|pattern| pattern.contains(['/', '*']));
-    let has_buckets = resources.iter().any(|pattern| !pattern.contains('/'));
-    let named =
-        |pattern: &String| S3Action::ALL.iter().find(|known| known.as_str().eq_ignore_ascii_case(pattern));
-    actions.iter().filter_map(named).filter_map(move |action| {
-        let example = match action.is_of_file() {
-            true if !has_files => "BUCKET/*",
-            false if !has_buckets => "BUCKET",
-            _ => return None,
-        };
-        Some(format!(
-            "{} applies to no resource of its statement, so it has no effect: it needs one such as arn:aws:s3:::{example}",
-            action.as_str()
-        ))
-    })
-}
-
-/// Warns of actions that only go with another one, if no statement with the same effect names that one.
+/// Warns of actions that are only allowed with another one, if no Allow names that one.
 fn without_carrier(statements: &[v1::PolicyStatement]) -> Vec<String> {
+    let patterns = || statements.iter().filter(|one| !one.denies).flat_map(|one| &one.actions);
     let mut warnings = Vec::new();
-    for denies in [false, true] {
-        let patterns = || statements.iter().filter(|one| one.denies == denies).flat_map(|one| &one.actions);
-        for (name, carrier) in IMPLIED {
-            let needed = carrier.as_str().to_ascii_lowercase();
-            if patterns().any(|pattern| pattern == name) && !patterns().any(|pattern| fits(pattern, &needed))
-            {
-                warnings.push(format!("{name} has no effect by itself: it goes with {}", carrier.as_str()));
-            }
+    for (name, carrier) in IMPLIED {
+        let needed = carrier.as_str().to_ascii_lowercase();
+        if patterns().any(|pattern| pattern == name) && !patterns().any(|pattern| fits(pattern, &needed)) {
+            warnings.push(format!("{name} has no effect by itself: it goes with {}", carrier.as_str()));
         }
     }
     warnings
@@ -143,8 +101,8 @@ mod tests {
         for (effect, action, resource) in [
             ("Allow", "admin:*", FILES),
             ("Allow", "s3:GetObjekt", FILES),
-            ("Deny", "s3:AbortMultipartUpload", FILES),
-            ("Deny", "s3:GetObject", r#""Resource": "arn:aws:s3:::photos""#),
+            ("Allow", "s3:AbortMultipartUpload", FILES),
+            ("Allow", "s3:GetObject", r#""Resource": "arn:aws:s3:::photos""#),
             ("Allow", "s3:ListBucket", FILES),
         ] {
             let warnings = with(effect, action, resource).unwrap().warnings;
@@ -159,6 +117,7 @@ mod tests {
         let long = format!(r#"{FILES}, "Sid": "{}""#, "x".repeat(MAX_IAM_POLICY_BYTES));
         for (effect, action, rest) in [
             ("Deny", "s3:GetObjekt", FILES),
+            ("Deny", "s3:GetObject", r#""Resource": "arn:aws:s3:::photos""#),
             ("Allow", "s3:GetObject", &tagged),
             ("Allow", "s3:GetObject", &long),
             ("Deny", "s3:GetObject", r#""NotResource": "arn:aws:s3:::photos/*""#),

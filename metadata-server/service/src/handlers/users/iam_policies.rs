@@ -40,7 +40,8 @@ fn info(kv: &dyn KvRead, name: &str, position: u64) -> Result<v1::IamPolicyInfo,
     let row = query::find_iam_policy(kv, name)?;
     let mut info = summary(kv, &row, position)?;
     info.document = document_text(row.content.as_ref());
-    info.warnings = iam_document::read(&info.document).map(|read| read.warnings).unwrap_or_default();
+    info.warnings =
+        iam_document::read(&info.document).map_or_else(|error| vec![error.message], |read| read.warnings);
     if let (Some(only), Some(reach)) = (&mut info.only, &row.reach) {
         for id in reach.bucket_ids.chunks(16) {
             only.buckets
