@@ -4,6 +4,7 @@
 //! - An Allow of a user's policy counts only in the buckets that the policy reaches. A Deny counts everywhere.
 //! - A key's policy allows nothing by itself. It must allow what the user may do, so a request without a name fails it.
 //! - A Deny of an action also denies its version form. An Allow does not extend to that.
+//! - A Deny on `BUCKET/*` also denies actions on the bucket itself, as at MinIO.
 //!
 //! No such policy exists below feature level 12, so nothing here asks for the level.
 
@@ -109,7 +110,7 @@ pub(super) enum PolicySource {
 #[derive(Clone, Copy)]
 pub(super) struct IamRequest<'a> {
     pub target: Target<'a>,
-    name: &'a str,
+    pub name: &'a str,
     /// Says whether the target's key is that of a file, the prefix of a list, or neither.
     kind: S3Action,
 }
@@ -126,13 +127,18 @@ impl<'a> IamRequest<'a> {
         Self { target, name, kind }
     }
 
+    /// The same for one whose target's key is a prefix.
+    pub fn listing(target: Target<'a>, name: &'a str) -> Self {
+        Self { target, name, kind: S3Action::ListBucket }
+    }
+
     fn resource(&self) -> String {
         let bucket = &self.target.bucket.name;
         if self.kind.is_of_file() { [bucket, "/", self.target.key].concat() } else { bucket.clone() }
     }
 
     /// Tells whether a statement is about this request.
-    fn matcher<'m>(&'m self, viewer: &'m Viewer) -> impl Fn(&v1::PolicyStatement) -> bool + 'm {
+    pub fn matcher<'m>(&'m self, viewer: &'m Viewer) -> impl Fn(&v1::PolicyStatement) -> bool + 'm {
         let (name, resource) = (self.name.to_ascii_lowercase(), self.resource());
         move |statement| {
             names(statement, &name)
@@ -143,7 +149,10 @@ impl<'a> IamRequest<'a> {
     /// It does not name the key, which a caller who asks by a file's id may not know.
     fn refusal(&self, verdict: &str) -> DfsError {
         let place = if self.target.key.is_empty() { "on" } else { "at this path in" };
-        let message = format!("{verdict} {} {place} bucket {:?}", self.name, self.target.bucket.name);
+        let message = match self.target.bucket.name.as_str() {
+            "" => format!("{verdict} {}", self.name),
+            bucket => format!("{verdict} {} {place} bucket {bucket:?}", self.name),
+        };
         denied(message).with_reason("outside_policy")
     }
 }
@@ -196,7 +205,7 @@ impl Viewer {
             for (index, statement) in policy.statements().iter().enumerate() {
                 if (statement.denies || policy.reaches(target.bucket))
                     && names(statement, &name)
-                    && policies::any_resource(statement, self, |pattern| policies::fits(pattern, &resource))
+                    && policies::names_resource(statement, self, &resource)
                 {
                     found.push((policy, index, statement));
                 }
@@ -269,6 +278,21 @@ impl Viewer {
         self.iam_denial(request).or_else(|| {
             let is_outside = self.key_policy().is_some() && !self.iam_allows(PolicySource::Key, request);
             is_outside.then(|| request.refusal("the policy of this S3 key does not allow"))
+        })
+    }
+
+    /// Why a key from MinIO may not list the versions that its policy and its user's both seem to allow. A translation adds
+    /// `s3:ListBucketVersions` to `s3:ListBucket`, but MinIO wants the same action in both policies.
+    pub(super) fn split_listing_refusal(&self, request: &IamRequest<'_>) -> Option<DfsError> {
+        let is_concerned = request.kind == S3Action::ListBucketVersions
+            && self.has_imported_key
+            && self.key_policy().is_some()
+            && self.has_strict_denies();
+        let lists = |source| self.iam_allows(source, &IamRequest::of(request.target, S3Action::ListBucket));
+        (is_concerned && lists(PolicySource::User) != lists(PolicySource::Key)).then(|| {
+            request.refusal(
+                "s3:ListBucket must be in the policies of both this S3 key and its user, or of neither, for",
+            )
         })
     }
 

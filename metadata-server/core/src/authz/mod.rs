@@ -5,7 +5,8 @@
 //! 1. A principal that is disabled, and a credential that was revoked or has expired, may do nothing. [`Viewer::load`]
 //!    checks that, and there is no other way to get a [`Viewer`].
 //! 2. The role (`rights.rs`) and the restriction of the credential are upper bounds. So is an open import (`confinement.rs`).
-//! 3. What the policy of a bucket or an IAM policy of the caller denies, no caller may do. The policy of an S3 key must allow it.
+//! 3. What the policy of a bucket or an IAM policy of the caller denies, no caller may do, by whichever of the
+//!    request's names (`denies.rs`). The policy of an S3 key must allow it.
 //! 4. Administrators, and the owner of a bucket, may do all that is left.
 //! 5. Others need a permission: their own, one of a group of theirs, or one of all users (`permissions.rs`), for the
 //!    bucket or for a folder that holds the key (`folders.rs`). Or an ACL or the policy lets them in (`rules.rs`), or an IAM
@@ -18,6 +19,7 @@
 
 pub(crate) mod begun_read;
 mod confinement;
+mod denies;
 pub(crate) mod explain;
 pub(crate) mod feed;
 pub(crate) mod folders;
@@ -42,6 +44,7 @@ mod tags;
 mod viewer;
 mod visibility;
 
+pub use denies::require_not_denied;
 use dfs_proto::v1;
 pub use dfs_types::{Action, Actions};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};
@@ -57,7 +60,7 @@ use rights::Operation;
 pub use rules::{Rules, stands_for_many};
 pub use s3_action::S3Action;
 pub use scope::{BucketChange, LISTED_METADATA, ScopeRequest, TicketScope};
-pub use session_policy::{SessionRequest, session_refusal};
+pub use session_policy::{SessionRequest, session_denial, session_refusal};
 pub(crate) use tags::SealedFor;
 pub use tags::{OpenTags, name_of_tags};
 pub use viewer::{Viewer, has_expired};
@@ -135,6 +138,11 @@ pub fn authorize(kv: &dyn KvRead, viewer: &Viewer, request: AccessRequest<'_>) -
     if decision.is_allowed()
         && let Some(error) =
             confinement::refusal(kv, viewer, request)?.or_else(|| session_policy::refusal(viewer, request))
+    {
+        return Ok(Decision::Deny(error));
+    }
+    if decision.is_allowed()
+        && let Some(error) = denies::refusal(kv, viewer, request)?
     {
         return Ok(Decision::Deny(error));
     }

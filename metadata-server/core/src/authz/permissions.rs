@@ -129,6 +129,7 @@ pub(super) fn act(kv: &dyn KvRead, viewer: &Viewer, required: Requirement<'_>) -
         };
         return Ok(denial
             .or_else(|| viewer.iam_refusal(allowable.as_ref()))
+            .or_else(|| viewer.split_listing_refusal(&allowable.filter(|_| by_iam)?))
             .map_or(Decision::ALLOW, Decision::Deny));
     }
     if most != Actions::NONE && viewer.iam_names(PolicySource::User, bucket, None) {

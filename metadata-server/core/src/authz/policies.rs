@@ -154,11 +154,20 @@ pub(super) fn holds(
     target: &Target<'_>,
     called: S3Action,
 ) -> bool {
-    statement.principals.iter().any(|id| viewer.is_meant_by(id)) && names(&statement.actions, called) && {
+    statement.principals.iter().any(|id| viewer.is_meant_by(id)) && is_about(statement, viewer, called) && {
         let bucket = &target.bucket.name;
         let file = called.is_of_file().then(|| format!("{bucket}/{}", target.key));
         applies(statement, viewer, file.as_ref().unwrap_or(bucket), target, called)
     }
+}
+
+/// As at MinIO, a Deny of deleting an object also protects its versions. The other version forms need the plain action anyway.
+fn is_about(statement: &v1::PolicyStatement, viewer: &Viewer, called: S3Action) -> bool {
+    names(&statement.actions, called)
+        || (statement.denies
+            && called == S3Action::DeleteObjectVersion
+            && viewer.has_strict_denies()
+            && names(&statement.actions, S3Action::DeleteObject))
 }
 
 /// Whether a statement holds for the keys that it names, whichever these are. Only for actions whose conditions look neither at
@@ -171,7 +180,7 @@ pub(super) fn holds_for_some_key(
 ) -> bool {
     let target = Target::of(bucket);
     statement.principals.iter().any(|id| viewer.is_meant_by(id))
-        && names(&statement.actions, called)
+        && is_about(statement, viewer, called)
         && meets_conditions(statement, viewer, &target, called)
 }
 
@@ -183,8 +192,18 @@ pub(super) fn applies(
     target: &Target<'_>,
     called: S3Action,
 ) -> bool {
-    any_matches(&statement.resources, viewer, resource, fits)
-        && meets_conditions(statement, viewer, target, called)
+    names_resource(statement, viewer, resource) && meets_conditions(statement, viewer, target, called)
+}
+
+/// Outside bucket policies MinIO calls a bucket `BUCKET/`, so that `BUCKET/*` matches it. A Deny takes both readings.
+pub(super) fn names_resource(statement: &v1::PolicyStatement, viewer: &Viewer, resource: &str) -> bool {
+    let has = |resource: &str| any_matches(&statement.resources, viewer, resource, fits);
+    has(resource)
+        || (statement.denies
+            && statement.principals.is_empty()
+            && !resource.contains('/')
+            && viewer.has_strict_denies()
+            && has(&format!("{resource}/")))
 }
 
 /// Whether one of the statement's resources passes the test, with the viewer's values for its variables.

@@ -50,6 +50,14 @@ impl TicketScope {
         self
     }
 
+    /// The same with the further names by which a Deny stops the request.
+    pub fn with_deniable_actions(mut self, actions: &[&str]) -> Self {
+        if let Some(place) = Arc::make_mut(&mut self.0).places.first_mut() {
+            place.deniable_actions = actions.iter().map(|action| (*action).to_owned()).collect();
+        }
+        self
+    }
+
     pub(super) fn is_narrowed(&self) -> bool {
         self.0.places.iter().any(|place| place.narrowed)
     }
@@ -243,6 +251,15 @@ impl Viewer {
     pub(super) fn ticket_action(&self) -> Option<&str> {
         let place = self.scope.as_ref()?.0.places.first()?;
         Some(place.iam_action.as_str()).filter(|action| !action.is_empty())
+    }
+
+    /// See `deniable_actions` of [`v1::ScopePlace`]. An empty key is the bucket itself.
+    pub(super) fn deniable_actions(&self, bucket: &str, key: &str) -> &[String] {
+        let place = self.scope.as_ref().and_then(|scope| scope.0.places.first());
+        match place {
+            Some(place) if place.bucket == bucket && place.key == key => &place.deniable_actions,
+            _ => &[],
+        }
     }
 
     /// Whether only a policy narrows the credential. The policy then says whether it creates buckets.

@@ -34,6 +34,24 @@ pub fn session_refusal(
     viewer: &Viewer,
     request: SessionRequest<'_>,
 ) -> Option<DfsError> {
+    decide(policy, viewer, request, true)
+}
+
+/// The same for an action that needs no Allow.
+pub fn session_denial(
+    policy: &v1::SessionPolicy,
+    viewer: &Viewer,
+    request: SessionRequest<'_>,
+) -> Option<DfsError> {
+    decide(policy, viewer, request, false)
+}
+
+fn decide(
+    policy: &v1::SessionPolicy,
+    viewer: &Viewer,
+    request: SessionRequest<'_>,
+    needs_allow: bool,
+) -> Option<DfsError> {
     let SessionRequest { action, bucket, key, goes_on } = request;
     let lists = LISTINGS.contains(&action);
     let resource = if lists || key.is_empty() { bucket.to_owned() } else { format!("{bucket}/{key}") };
@@ -47,7 +65,7 @@ pub fn session_refusal(
             iam::names(statement, &name) && policies::applies(statement, viewer, &resource, &target, called)
         })
     };
-    let verdict = match (any(true), any(false)) {
+    let verdict = match (any(true), !needs_allow || any(false)) {
         (true, _) => "denies",
         (false, false) => "does not allow",
         (false, true) => return None,

@@ -19,7 +19,7 @@ use crate::rows::credentials::Credentials;
 use crate::rows::meta::{Clock, ClusterMeta, Field};
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError};
-use crate::rules::features::RELEASE_0_5;
+use crate::rules::features::{self, RELEASE_0_5, RELEASE_0_13};
 use crate::rules::identities;
 
 /// A caller whose credential is good at the moment of the state that was looked at.
@@ -45,6 +45,9 @@ pub struct Viewer {
     pub(super) policies: Arc<[AttachedPolicy]>,
     /// True only to find out whether nothing but a Deny of these is in the way.
     pub(super) ignores_denies: bool,
+    /// The credential is an S3 key pair from an import or from `mc admin`.
+    pub(super) has_imported_key: bool,
+    feature_level: u32,
 }
 
 impl Viewer {
@@ -74,11 +77,11 @@ impl Viewer {
             return gone("the user of this credential does not exist any more");
         };
         let is_paused = identities::is_paused(kv, &principal)?;
-        let (kind, restriction) = if credential.0 == id.0 {
+        let (kind, restriction, has_imported_key) = if credential.0 == id.0 {
             if principal.key_hash.is_empty() {
                 return gone("this API key was revoked");
             }
-            (CredentialKind::ApiKey, None)
+            (CredentialKind::ApiKey, None, false)
         } else {
             let row = rows::get::<Credentials>(kv, &credential)?;
             let Some(row) = row.filter(|row| row.principal_id.as_ref() == id.as_bytes()) else {
@@ -100,7 +103,7 @@ impl Viewer {
             {
                 return gone("this session began before its user became an administrator");
             }
-            (row.kind(), row.restriction)
+            (row.kind(), row.restriction, row.imported.is_some())
         };
         if principal.disabled {
             let message = format!("the user {} is disabled: ask an administrator", principal.name);
@@ -112,7 +115,12 @@ impl Viewer {
             let error = DfsError::new(ErrorCode::PermissionDenied, message).with_reason("keys_paused");
             return Err(error.with_remedy(remedy, [Step::new("log_in", &[])]));
         }
-        Ok(Self { kind, restriction, ..Self::with_policies(kv, principal, id, credential)? })
+        Ok(Self {
+            kind,
+            restriction,
+            has_imported_key,
+            ..Self::with_policies(kv, principal, id, credential)?
+        })
     }
 
     fn with_policies(
@@ -121,10 +129,18 @@ impl Viewer {
         id: PrincipalId,
         credential: CredentialId,
     ) -> Result<Self, RowError> {
-        Ok(Self { policies: iam::attached(kv, &principal)?, ..Self::new(principal, id, credential) })
+        Ok(Self {
+            policies: iam::attached(kv, &principal)?,
+            ..Self::new(principal, id, credential, features::level(kv)?)
+        })
     }
 
-    fn new(principal: v1::PrincipalRow, id: PrincipalId, credential: CredentialId) -> Self {
+    fn new(
+        principal: v1::PrincipalRow,
+        id: PrincipalId,
+        credential: CredentialId,
+        feature_level: u32,
+    ) -> Self {
         Self {
             principal,
             id,
@@ -140,6 +156,8 @@ impl Viewer {
             has_bound_grants: true,
             policies: Arc::default(),
             ignores_denies: false,
+            has_imported_key: false,
+            feature_level,
         }
     }
 
@@ -173,9 +191,10 @@ impl Viewer {
         id: PrincipalId,
         address: &[u8],
     ) -> Result<Option<Self>, DfsError> {
+        let level = features::level(kv)?;
         let member = || {
             let row = v1::PrincipalRow { role: v1::Role::User.into(), ..Default::default() };
-            Self::new(row, id, CredentialId::default())
+            Self::new(row, id, CredentialId::default(), level)
         };
         let other = match id {
             EVERYONE => match Self::stranger(kv) {
@@ -219,7 +238,7 @@ impl Viewer {
             role: v1::Role::User.into(),
             ..Default::default()
         };
-        Ok(Some(Self::new(principal, EVERYONE, CredentialId(EVERYONE.0))))
+        Ok(Some(Self::new(principal, EVERYONE, CredentialId(EVERYONE.0), cluster.feature_level)))
     }
 
     /// The same caller with what policies and access lists look at in the request.
@@ -314,6 +333,11 @@ impl Viewer {
     /// Whether the caller came through a gateway, with a signed request.
     pub fn has_ticket(&self) -> bool {
         self.scope.is_some()
+    }
+
+    /// Whether a Deny holds wherever MinIO or AWS would apply it. Apply sees no ticket, so with one that needs no feature level.
+    pub(super) fn has_strict_denies(&self) -> bool {
+        self.feature_level >= RELEASE_0_13 || self.has_ticket()
     }
 
     /// Whether the credential, or the ticket, may do less than its principal. Strangers have no credential at all.

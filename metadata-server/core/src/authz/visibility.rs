@@ -11,7 +11,7 @@ use crate::kv::KvRead;
 use crate::rows::permissions::Permissions;
 use crate::rows::{self, RowError};
 
-const LIST_BUCKETS: &str = "s3:ListAllMyBuckets";
+pub(super) const LIST_BUCKETS: &str = "s3:ListAllMyBuckets";
 
 /// All who may do anything in the bucket see it.
 pub(super) fn see(kv: &dyn KvRead, viewer: &Viewer, bucket: &v1::BucketRow) -> Result<Decision, RowError> {

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketName, DfsError};
-use metadata_core::authz::BucketChange;
+use metadata_core::authz::{BucketChange, Target, require_not_denied};
 use metadata_core::query;
 
 use crate::pipeline::Operations;
@@ -20,7 +20,11 @@ impl Session {
 
     pub(crate) async fn set_cors(&self, request: v1::SetCorsRequest) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        self.bucket_to_change(&name, &[BucketChange::Cors]).await?;
+        let (bucket, view) = self.bucket_to_change(&name, &[BucketChange::Cors]).await?;
+        if request.rules.is_empty() {
+            require_not_denied(&view, self.viewer()?, Target::of(&bucket), "s3:DeleteBucketCors")?;
+        }
+        drop(view);
         let kind = Kind::SetCors(v1::SetCors { name: name.to_string(), rules: request.rules });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(v1::CommitPosition { position: result.position })

@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketName, DfsError};
-use metadata_core::authz::BucketChange;
+use metadata_core::authz::{BucketChange, Target, require_not_denied};
 use metadata_core::query;
 
 use crate::pipeline::Operations;
@@ -25,7 +25,11 @@ impl Session {
         request: v1::SetWebsiteRequest,
     ) -> Result<v1::CommitPosition, DfsError> {
         let name = BucketName::new(request.bucket.as_str())?;
-        self.bucket_to_change(&name, &[BucketChange::Website]).await?;
+        let (bucket, view) = self.bucket_to_change(&name, &[BucketChange::Website]).await?;
+        if request.website.is_none() {
+            require_not_denied(&view, self.viewer()?, Target::of(&bucket), "s3:DeleteBucketWebsite")?;
+        }
+        drop(view);
         let kind = Kind::SetWebsite(v1::SetWebsite { name: name.to_string(), website: request.website });
         Ok(v1::CommitPosition { position: self.propose(&request.mutation, kind).await?.position })
     }

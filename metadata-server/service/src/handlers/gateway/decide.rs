@@ -216,6 +216,10 @@ fn ticket(
     {
         scope = TicketScope::from(scope).with_iam_action(action).to_wire();
     }
+    let deniable = iam::deniable_actions(read, &request.subresources);
+    if !deniable.is_empty() {
+        scope = TicketScope::from(scope).with_deniable_actions(&deniable).to_wire();
+    }
     let mut claims = v1::TicketClaims {
         principal_id: viewer.row().principal_id.clone(),
         credential_id: viewer.credential().to_vec().into(),
@@ -229,7 +233,7 @@ fn ticket(
     };
     let mut life_ms = scope::life_ms(read);
     if let Some(session) = session {
-        session.confine(kv, viewer, read, &mut claims)?;
+        session.confine(kv, viewer, read, &deniable, &mut claims)?;
         life_ms = life_ms.min(session.longest_ticket_ms(read));
     }
     let answer = v1::AdmitResponse {

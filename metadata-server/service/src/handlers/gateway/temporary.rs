@@ -10,7 +10,7 @@ use dfs_proto::v1::admit_request::Shown;
 use dfs_types::limits::MAX_SESSION_POLICY_BYTES;
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::apply::{RELEASE_0_11, RELEASE_0_12, require_level};
-use metadata_core::authz::{SessionRequest, TicketScope, Viewer, session_refusal};
+use metadata_core::authz::{SessionRequest, TicketScope, Viewer, session_denial, session_refusal};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use prost::Message as _;
@@ -103,23 +103,30 @@ impl TemporarySession {
         kv: &dyn KvRead,
         viewer: &Viewer,
         request: &S3Request,
+        deniable: &[&str],
         claims: &mut v1::TicketClaims,
     ) -> Result<(), NoTicket> {
         let Some(policy) = &self.policy else { return Ok(()) };
         // Gateways of all releases answer this refusal with AccessDenied and the sentence.
         let denied = |why: String| NoTicket::Explained(AdmitRefusal::AgainstPolicy, why);
         let facts = claims.facts.clone().unwrap_or_default();
-        let viewer =
-            viewer.clone().with_facts(v1::RequestFacts { address: claims.client_address.clone(), ..facts });
+        let mut scope = TicketScope::from(claims.scope.take().unwrap_or_default());
+        let facts = v1::RequestFacts { address: claims.client_address.clone(), ..facts };
+        let viewer = viewer.clone().with_facts(facts).within(scope.clone());
         let needed = iam::permissions(request, self.is_sigv2);
-        for one in &needed.map_err(|why| denied(format!("the session policy cannot be applied: {why}")))? {
+        let needed = needed.map_err(|why| denied(format!("the session policy cannot be applied: {why}")))?;
+        for (index, one) in needed.iter().enumerate() {
             let (action, goes_on) = (one.action, one.continues_upload);
             let asked = SessionRequest { action, bucket: &one.bucket, key: &one.key, goes_on };
-            if let Some(refusal) = session_refusal(policy, &viewer, asked) {
+            // The first is the operation itself.
+            let mut others = deniable.iter().copied().filter(|_| index == 0);
+            let denial = || {
+                others.find_map(|action| session_denial(policy, &viewer, SessionRequest { action, ..asked }))
+            };
+            if let Some(refusal) = session_refusal(policy, &viewer, asked).or_else(denial) {
                 return Err(denied(refusal.message));
             }
         }
-        let mut scope = TicketScope::from(claims.scope.take().unwrap_or_default());
         if require_level(kv, RELEASE_0_12).is_ok() {
             scope = scope.narrowed();
         }

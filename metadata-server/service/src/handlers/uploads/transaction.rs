@@ -524,6 +524,7 @@ impl Session {
             self.parts().registry.upload_over(id);
             return Ok(v1::CommitPosition { position: target.view.position().0 });
         }
+        self.require_not_denied(&target.view, &target.row, "s3:AbortMultipartUpload")?;
         let kind = Kind::EndUpload(v1::EndUpload {
             upload_ids: vec![id.to_vec().into()],
             expired: false,

@@ -14,7 +14,7 @@ use dfs_proto::v1::begin_deferred::End;
 use dfs_proto::v1::command::Kind;
 use dfs_types::limits::MAX_KEY_BYTES;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, UploadId};
-use metadata_core::authz::S3Action;
+use metadata_core::authz::{S3Action, Target, require_not_denied};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
@@ -113,6 +113,28 @@ impl Session {
         Ok(v1::CommitPosition { position: result.position })
     }
 
+    /// Refuses an action on a multipart upload that a policy denies. A gateway also lists parts to complete an upload, so for its
+    /// callers the ticket names the action.
+    pub(super) fn require_not_denied(
+        &self,
+        kv: &dyn KvRead,
+        upload: &query::UploadView,
+        action: &str,
+    ) -> Result<(), DfsError> {
+        let viewer = self.viewer()?;
+        match &upload.bucket {
+            Some(bucket) if upload.multipart && !upload.key.is_empty() && !viewer.has_ticket() => {
+                require_not_denied(
+                    kv,
+                    viewer,
+                    Target { goes_on: true, ..Target::file(bucket, &upload.key) },
+                    action,
+                )
+            }
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) async fn list_parts(
         &self,
         request: v1::ListPartsRequest,
@@ -129,6 +151,7 @@ impl Session {
         let limit = list_limit(request.limit)?;
         let id = UploadId::from_slice(&request.upload_id)?;
         let row = query::upload_for(view, self.viewer()?, id)?;
+        self.require_not_denied(view, &row, "s3:ListMultipartUploadParts")?;
         takes_parts(id, &row)?;
         let bucket = row
             .bucket
