@@ -9,7 +9,7 @@ use crate::{
     maintenance, metadata_spreading, repair, servers, single_failures, storable, survival, versions,
 };
 
-/// What findings need beside the status. Only administrators may see the last five.
+/// What findings need beside the status. Only administrators may see the last six.
 #[derive(Default)]
 pub struct HealthFacts {
     /// Why a rotation of the master key cannot go on; empty if it can, or none runs.
@@ -28,6 +28,8 @@ pub struct HealthFacts {
     pub unregistered_nodes: Vec<v1::NodeInfo>,
     /// Name and `min_ack` of the buckets that need more than the [`crate::writable_nodes`].
     pub unwritable_buckets: Vec<(String, u32)>,
+    /// A sentence for each stored policy with a Deny that would be refused today.
+    pub ineffective_denies: Vec<String>,
     pub certificates: Vec<v1::CertificateInfo>,
     pub enrollment: v1::EnrollmentStatus,
     pub workers: Vec<v1::ServerWorkers>,
@@ -64,6 +66,11 @@ pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, 
     found.extend(metadata_spreading::finding(status, facts));
     let mut restricted = certificates::of_expiries(&facts.certificates, status, now_ms);
     restricted.extend(copies::unwritable(status, &facts.unwritable_buckets));
+    restricted.extend(facts.ineffective_denies.iter().map(|sentence| {
+        let remedy = "store the policy again, corrected, with `dfsctl bucket policy` or `dfsctl policy put`. For an S3 key, \
+                      create a new key and revoke this one";
+        Finding::warning("deny_ineffective", format!("a Deny protects less than it seems to, in {sentence}"), remedy).about(sentence)
+    }));
     restricted.extend(cluster::of_workers(&facts.workers));
     restricted.extend(certificates::of_enrollment(&facts.enrollment));
     if !facts.read_error.is_empty() {

@@ -49,6 +49,7 @@ mod read;
 mod row_budget;
 mod sessions;
 mod shared_bytes;
+mod stored_policies;
 mod stripes;
 mod succession;
 mod tolerance;
@@ -203,6 +204,7 @@ pub mod system {
     pub use super::folder_moves::{next_move, next_to_move};
     pub use super::lifecycle::has_lifecycle;
     pub use super::list::list;
+    pub use super::stored_policies::search_policies;
     pub use super::uploads::{multiparts_page, part, upload};
     pub use crate::rules::opened_versions::opened_version;
     pub use crate::rules::protection::protected_tags;

@@ -7,9 +7,14 @@ use cluster_health::{Audience, FindingHistory, HealthFacts, HostNames, Observati
 use dfs_proto::v1;
 use dfs_types::DfsError;
 use metadata_core::query;
+use s3_protocol::policy_check::deny_flaw;
 
 use crate::pipeline::session::Session;
 use crate::pipeline::{Method, Operations};
+
+const MAX_INEFFECTIVE_DENIES: usize = 20;
+/// Only an earlier release stores a faulty policy, so a search that finds none is seldom repeated.
+const POLICY_SEARCH_MS: u64 = 10 * 60 * 1000;
 
 /// What other servers said last. The status is asked for often, so it does not call every chunk server.
 #[derive(Default)]
@@ -19,6 +24,7 @@ pub(super) struct HealthNotes {
     member_hosts: HostNames,
     member_devices: BTreeMap<String, String>,
     history: FindingHistory,
+    next_policy_search_unix_ms: u64,
 }
 
 impl Operations {
@@ -80,10 +86,30 @@ impl Session {
             Ok(buckets) => facts.unwritable_buckets = buckets,
             Err(error) => facts.read_error = error.message,
         }
+        match self.ineffective_denies().await {
+            Ok(found) => facts.ineffective_denies = found,
+            Err(error) => facts.read_error = error.message,
+        }
         let audience = if self.may_administer().is_ok() { Audience::Admin } else { Audience::Observer };
         let (is_public, now_ms) = (!self.is_admin(), self.operations.unix_millis());
         let seen = Observation { round, status, is_public, facts: &facts, audience, now_ms };
         self.operations.health_notes().history.evaluate(&seen)
+    }
+
+    async fn ineffective_denies(&self) -> Result<Vec<String>, DfsError> {
+        let now_ms = self.operations.unix_millis();
+        if now_ms < self.operations.health_notes().next_policy_search_unix_ms {
+            return Ok(Vec::new());
+        }
+        let found = self
+            .scan(|session| {
+                query::system::search_policies(&session.local()?, MAX_INEFFECTIVE_DENIES, &deny_flaw)
+            })
+            .await?;
+        if found.is_empty() {
+            self.operations.health_notes().next_policy_search_unix_ms = now_ms + POLICY_SEARCH_MS;
+        }
+        Ok(found)
     }
 
     /// The role alone does not say, because an administrator's credential may be restricted.
