@@ -9,7 +9,6 @@
 mod actions;
 mod anonymous;
 mod conditions;
-mod list_rights;
 mod renames;
 mod resources;
 #[cfg(test)]
@@ -25,7 +24,6 @@ use crate::policy_check;
 use actions::{Actions, EVERY, ResourceKind};
 pub use anonymous::anonymous_statement;
 use conditions::Conditions;
-pub use list_rights::ListRights;
 pub use renames::Renames;
 pub use resources::matches;
 use resources::{ARN, Resources};

@@ -106,7 +106,9 @@ impl<'s> Actions<'s> {
                         "a Deny of sts:AssumeRole {INEXACT}: every key can get temporary credentials"
                     ));
                 }
-            } else if !known().any(|action| names(std::slice::from_ref(pattern), action)) {
+            } else if !known().any(|action| names(std::slice::from_ref(pattern), action))
+                && !(denies && excepted.is_empty() && iam::actions().any(|(name, _)| matches(pattern, name)))
+            {
                 let is_of_s3 = pattern.split_once(':').is_none_or(|(one, _)| one.eq_ignore_ascii_case("s3"));
                 if is_of_s3 && (denies || named.is_empty()) {
                     return Err(format!("the action {pattern:?} is unknown"));
@@ -123,7 +125,9 @@ impl<'s> Actions<'s> {
     }
 
     pub fn is_empty(&self) -> bool {
+        let is_denied_at_aws = |kind| self.denies && !self.at_aws(kind).is_empty();
         !known().any(|action| self.has(action))
+            && ![ResourceKind::Bucket, ResourceKind::Object].into_iter().any(is_denied_at_aws)
     }
 
     pub fn is_every(&self) -> bool {

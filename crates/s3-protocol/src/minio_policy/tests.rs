@@ -123,6 +123,7 @@ fn a_deny_holds_wherever_minio_or_aws_applies_it() {
         &["Deny DeleteBucket,DeleteBucketPolicy,DeleteBucketCors,DeleteBucketWebsite b"],
         0,
     );
+    check("Deny DeleteBucketWebsite b", &["Deny DeleteBucketWebsite b"], 0);
     check("Deny GetBucketTagging *ed", &["Deny GetBucketTagging *ed"], 0);
 }
 

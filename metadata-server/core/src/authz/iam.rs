@@ -282,17 +282,20 @@ impl Viewer {
     }
 
     /// Why a key from MinIO may not list the versions that its policy and its user's both seem to allow. A translation adds
-    /// `s3:ListBucketVersions` to `s3:ListBucket`, but MinIO wants the same action in both policies.
+    /// `s3:ListBucketVersions` to a statement with `s3:ListBucket`, but MinIO wants the same action in both policies.
     pub(super) fn split_listing_refusal(&self, request: &IamRequest<'_>) -> Option<DfsError> {
         let is_concerned = request.kind == S3Action::ListBucketVersions
             && self.has_imported_key
             && self.key_policy().is_some()
             && self.has_strict_denies();
+        let sources = [PolicySource::User, PolicySource::Key];
         let lists = |source| self.iam_allows(source, &IamRequest::of(request.target, S3Action::ListBucket));
-        (is_concerned && lists(PolicySource::User) != lists(PolicySource::Key)).then(|| {
-            request.refusal(
-                "s3:ListBucket must be in the policies of both this S3 key and its user, or of neither, for",
-            )
+        let names_versions = |source| {
+            let is_own = |one: &&v1::PolicyStatement| !one.actions.iter().any(|name| name == "s3:listbucket");
+            self.allowing(source, request.target.bucket).filter(is_own).any(request.matcher(self))
+        };
+        (is_concerned && !sources.into_iter().all(lists) && !sources.into_iter().all(names_versions)).then(|| {
+            request.refusal("this S3 key and its user must both have s3:ListBucket, or both have, in a statement without it,")
         })
     }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use s3_protocol::dates;
-use s3_protocol::minio_policy::{ListRights, Renames};
+use s3_protocol::minio_policy::Renames;
 use serde_json::json;
 use zeroize::Zeroizing;
 
@@ -12,10 +12,6 @@ use super::bucket_policy::statements_of;
 use super::export::{IamExport, Mapping, ServiceAccount};
 use super::policies::{ALLOWS_NOTHING, OF_ROOT, translated};
 use crate::import::remarks::Remarks;
-
-const GAINS_VERSION_LISTS: &str = "it may list object versions that MinIO refuses it, because it has only one of s3:ListBucket \
-    and s3:ListBucketVersions, and its user only the other. To prevent that, narrow the key's policy at MinIO to where its \
-    user has the same action, and export again";
 
 #[derive(Clone, Default)]
 pub struct Account {
@@ -76,8 +72,6 @@ impl IamExport {
             users.insert(signing_key, Account { policies, ..Account::named(signing_key) });
         }
         let mut separate = Vec::new();
-        let list_rights = self.policies.iter().map(|(name, one)| (name, ListRights::of(&one.to_string())));
-        let list_rights: BTreeMap<&String, ListRights> = list_rights.collect();
         for (access_key, service) in &self.service_accounts {
             let Some(key) = key_of(access_key, service, renames, now_unix_ms, remarks) else { continue };
             let Some(parent) = users.get_mut(service.parent.as_str()) else {
@@ -91,15 +85,6 @@ impl IamExport {
                 }
                 continue;
             };
-            let of_groups: Vec<_> = parent.groups.iter().map(|name| self.group(name, remarks)).collect();
-            let names = of_groups.iter().chain([&*parent]).flat_map(|holder| &holder.policies);
-            let of_user: Vec<_> = names.filter_map(|name| list_rights.get(name)).collect();
-            if key.ended.is_none()
-                && !has_own_user(access_key)
-                && ListRights::of(&service.session_policy.to_string()).key_gains_version_lists(&of_user)
-            {
-                remarks.leave_out(format!("policy of the key {access_key}"), GAINS_VERSION_LISTS);
-            }
             if has_own_user(access_key) {
                 // With its parent's policies, any other credential of that user would have all of the parent's rights.
                 let (source, keys) = (access_key.clone(), vec![key]);

@@ -110,28 +110,6 @@ fn with_team() -> Value {
 
 /// MinIO needs the same one of two actions from a key and its user. The import gave such a key the list without a word.
 #[test]
-fn a_key_that_gains_lists_of_versions_is_named() {
-    let check = |of_user: &[&str], of_team: &[&str], of_key: &[&str], is_named: bool| {
-        let mut files = with_team();
-        (files["policies"]["p"], files["policies"]["q"]) = (policy(of_user), policy(of_team));
-        files["svcaccts"] = json!({"lister": service_account("ann", policy(of_key))});
-        let remarks = plan(&files, &Directory::default()).1;
-        let expected = Vec::from_iter(is_named.then_some("policy of the key lister"));
-        assert_eq!(left_out(&remarks), expected, "{of_user:?} {of_team:?} {of_key:?}");
-    };
-    let (objects, versions) = ("Allow ListBucket photos", "Allow ListBucketVersions photos");
-    check(&[objects], &[], &[versions], true);
-    check(&[], &[versions], &["Allow ListBucket *"], true);
-    check(&["Allow ListBucket ${aws:username}-*"], &[], &["Allow ListBucketV* ann-home/*"], true);
-    check(&[versions], &["Allow ListBucket photos StringLike s3:prefix a/*"], &[objects], true);
-    check(&[objects], &[], &[objects], false);
-    check(&["Allow * *"], &[], &[versions], false);
-    check(&[objects], &[], &["Allow List* photos"], false);
-    check(&[versions], &["Allow ListBucket *"], &[objects], false);
-    check(&[versions], &[], &["Allow ListBucket logs*"], false);
-}
-
-#[test]
 fn service_accounts_are_keys_of_their_parent() {
     let mut files = ann_with(policy(&["Allow * photos/*"]));
     files["svcaccts"] = json!({
