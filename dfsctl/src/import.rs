@@ -63,6 +63,9 @@ struct FinishArgs {
     /// Move the files that a source without versioning has deleted to the trash, also if they are over half of the bucket
     #[arg(long, conflicts_with = "without_source")]
     force: bool,
+    /// Go on although that can give access that was ended here, or that the source denies
+    #[arg(long, conflicts_with = "without_source")]
+    allow_wider_rights: bool,
     /// The source is gone: finish with what has arrived, and without its locks
     #[arg(long, conflicts_with_all = ["with_access", "all"])]
     without_source: bool,
@@ -115,6 +118,13 @@ struct ImportFlags {
     take_over: bool,
     #[command(flatten)]
     s3: S3Flags,
+}
+
+impl FinishArgs {
+    fn finish_options(&self) -> FinishOptions {
+        let Self { allow_incomplete, no_recheck, force, allow_wider_rights, .. } = *self;
+        FinishOptions { allow_incomplete, no_recheck, force, allow_wider_rights }
+    }
 }
 
 impl ImportFlags {
@@ -220,19 +230,20 @@ async fn copy_all(args: ImportArgs, context: &Context) -> Result<(), CliError> {
 }
 
 async fn finish_all(args: FinishArgs, context: &Context) -> Result<(), CliError> {
-    let FinishArgs { yes, allow_incomplete, no_recheck, force, options, .. } = args;
+    let (finish, FinishArgs { yes, options, .. }) = (args.finish_options(), args);
     let (mut import, output) = (options.plan(false, context).await?, context.output);
     let plan = import.report();
     if yes {
         output.note(plan.plan_text());
     }
+    import.check_rights(finish)?;
     confirm(&plan, plan.plan_text(), "Make these users, and finish each bucket?", yes, output).await?;
     let ask = async |report: &ImportReport| confirm(report, report.text(), FINISH_BUCKET, yes, output).await;
-    print_all(&import.finish(FinishOptions { allow_incomplete, no_recheck, force }, ask).await?, output)
+    print_all(&import.finish(finish, ask).await?, output)
 }
 
 async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, CliError> {
-    let FinishArgs { yes, allow_incomplete, no_recheck, force, without_source, options } = args;
+    let (finish, FinishArgs { yes, without_source, options, .. }) = (args.finish_options(), args);
     let ask = async |report: &ImportReport| {
         confirm(report, report.text(), FINISH_BUCKET, yes, context.output).await
     };
@@ -240,11 +251,7 @@ async fn finish(args: FinishArgs, context: &Context) -> Result<ImportReport, Cli
         let (_, bucket) = options.buckets()?;
         return finish_without_source(&context.client().await?, &bucket, ask).await;
     }
-    options
-        .connect(false, context)
-        .await?
-        .finish(FinishOptions { allow_incomplete, no_recheck, force }, ask)
-        .await
+    options.connect(false, context).await?.finish(finish, ask).await
 }
 
 async fn confirm(

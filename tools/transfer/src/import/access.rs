@@ -19,7 +19,7 @@ pub struct AccessSummary {
     pub(super) public_versions: u64,
     pub(super) first_public_path: Option<String>,
     bucket_grants: usize,
-    policy: bool,
+    pub(super) policy: bool,
     /// ACLs that are left out, because Block Public Access would refuse or ignore them.
     pub(super) blocked: u64,
 }

@@ -24,6 +24,8 @@ pub struct FinishOptions {
     pub no_recheck: bool,
     /// Move what the source has deleted to the trash, also if that is over half of the files.
     pub force: bool,
+    /// Go on although that can give access that was ended here.
+    pub allow_wider_rights: bool,
 }
 
 /// Finishes with what has arrived, unless `confirm` fails.
@@ -77,7 +79,7 @@ impl Importer<'_> {
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ImportReport, CliError> {
         let (client, name) = (&self.client, self.bucket.as_str());
-        with_open_import(client, name).await?;
+        let was_in_use = with_open_import(client, name).await?.finished_unix_ms != 0;
         let map = self.map_file().await?;
         let bucket = self.open().await?;
         // A default retention that the bucket was given here stays.
@@ -122,6 +124,14 @@ impl Importer<'_> {
         report.map = Some(self.write_map(map.clone()).await?);
         if report.is_incomplete() && !options.allow_incomplete {
             return Ok(report);
+        }
+        let copies_access =
+            report.access.as_ref().is_some_and(|access| access.policy || access.opens_anything());
+        if was_in_use && copies_access && !options.allow_wider_rights {
+            let message = "the import stays open, because the source's policy and ACLs can open what was closed here since the \
+                           first finish";
+            return Err(CliError::failed(message)
+                .with_hint("finish without --with-access, or add --allow-wider-rights"));
         }
         if settings.is_none() {
             self.warn_of_settings_left().await;

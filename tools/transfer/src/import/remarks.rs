@@ -12,6 +12,8 @@ pub struct Remarks {
     pub left_out: BTreeSet<Remark>,
     /// It had no effect at the source, or the operator has not asked for it.
     pub notes: BTreeSet<Remark>,
+    /// It can give access that was ended here, or that the source denies. So `finish` needs `--allow-wider-rights`.
+    pub wider_rights: BTreeSet<Remark>,
 }
 
 #[derive(Serialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -23,6 +25,10 @@ pub struct Remark {
 impl Remarks {
     pub fn leave_out(&mut self, what: String, why: impl Into<String>) {
         self.left_out.insert(Remark { what, why: why.into() });
+    }
+
+    pub fn widen(&mut self, what: String, why: impl Into<String>) {
+        self.wider_rights.insert(Remark { what, why: why.into() });
     }
 
     pub fn note(&mut self, what: String, why: impl Into<String>) {

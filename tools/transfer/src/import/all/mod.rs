@@ -1,7 +1,7 @@
 //! `dfsctl import --all`: every bucket of a server with its settings, and MinIO's users.
 //!
-//! `buckets` finds where each bucket goes, and `settings` reads and sets its rules and its policy. `policies` writes the
-//! policies of users, and `principals` makes the users. A bucket gets its settings just before its import ends, and never
+//! `buckets` finds where each bucket goes, and `settings` reads and sets its rules and its policy. `policies` decides what the
+//! policies of users reach, and `principals` makes the users. A bucket gets its settings just before its import ends, and never
 //! afterwards. So an interrupted run is repeated, and a later one restores nothing that the operator has taken away.
 
 mod buckets;
@@ -13,7 +13,6 @@ mod settings;
 use std::cell::Cell;
 
 use dfs_client::{Client, DfsError, ErrorCode, v1};
-use dfs_types::{Clock as _, SystemClock};
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, Reporter};
 
@@ -65,24 +64,33 @@ impl<'r> ServerImport<'r> {
             return Err(CliError::usage("your API key expires, and the imported keys would end with it")
                 .with_hint("use an API key without an expiry date, or `dfsctl login`"));
         }
-        if export.is_some() {
-            principals::require_level(&client).await?;
-        }
+        let mut here = principals::origins(&client, &s3.endpoint(), export.is_some()).await?;
         let destinations = Destinations::read(&client, &caller, options.take_over).await?;
-        let (mut buckets, mut refused, mut remarks) = (Vec::new(), Vec::new(), Remarks::default());
+        let (mut buckets, mut refused, mut remarks) =
+            (Vec::<PlannedBucket<'r>>::new(), Vec::new(), Remarks::default());
         for source in buckets::list(&s3).await? {
             let planned = async {
                 let (bucket, state) = destinations.of(&client, &s3.endpoint(), &source).await?;
+                if state == State::New && here.imported(v1::ImportedKind::Bucket, &source).is_some() {
+                    let why = format!("was deleted here: `dfsctl import s3://{source}` imports it again");
+                    remarks.note(format!("bucket {source}"), why);
+                    return Ok(None);
+                }
                 let reopen = options.reopen && state == State::Finished;
                 let options =
                     ImportOptions { source: source.clone(), bucket, map: None, reopen, ..options.clone() };
                 let mut importer = Importer::connect(s3.clone(), client.clone(), options, reporter).await?;
                 importer.source.is_minio |= export.is_some();
                 let settings = BucketSettings::read(&importer, &mut remarks).await?;
-                Ok::<_, CliError>(PlannedBucket { importer, state, is_made: Cell::new(false), settings })
+                Ok::<_, CliError>(Some(PlannedBucket {
+                    importer,
+                    state,
+                    is_made: Cell::new(false),
+                    settings,
+                }))
             };
             match planned.await {
-                Ok(bucket) => buckets.push(bucket),
+                Ok(bucket) => buckets.extend(bucket),
                 Err(error) if s3.is_down() => return Err(error),
                 Err(error) => refused.push((source, error)),
             }
@@ -102,20 +110,8 @@ impl<'r> ServerImport<'r> {
                 buckets.iter().map(|one| (one.importer.source.name.clone(), one.importer.bucket.clone()));
             let names = earlier.chain(planned).collect();
             let origin = Origin { endpoint, signing_key: s3.access_key().await, buckets: names };
-            let (mut here, now) = (principals::directory(&client).await?, SystemClock::new().unix_millis());
-            if here.has_unconverted_users(&origin) {
-                // The caller's policies reach only the caller's buckets.
-                let was_finished = |bucket: &&v1::Bucket| {
-                    bucket.owner_name == destinations.caller
-                        && bucket.import.as_ref().is_some_and(|one| one.finished || one.finished_unix_ms != 0)
-                };
-                let existing = buckets.iter().filter_map(|one| destinations.here(&one.importer.bucket));
-                for bucket in existing.filter(was_finished) {
-                    here.holders
-                        .insert(bucket.name.clone(), principals::holders(&client, &bucket.name).await?);
-                }
-            }
-            iam = Some(IamPlan::new(&export, &origin, &here, now, &mut remarks));
+            here.owners = destinations.buckets.iter().map(|bucket| bucket.owner_name.clone()).collect();
+            iam = Some(principals::plan(&client, (&export, &origin), here, &mut remarks).await?);
         } else {
             remarks.note("users and keys".to_owned(), "are imported only with --iam FILE");
         }
@@ -139,6 +135,19 @@ impl<'r> ServerImport<'r> {
         self.each_bucket(copy).await
     }
 
+    /// Refuses a plan that can widen rights, unless the operator has allowed that.
+    pub fn check_rights(&self, options: FinishOptions) -> Result<(), CliError> {
+        let Some(first) = self.remarks.wider_rights.first().filter(|_| !options.allow_wider_rights) else {
+            return Ok(());
+        };
+        let message =
+            format!("nothing was changed, because the run can widen rights: {} {}", first.what, first.why);
+        Err(CliError::failed(tool_kit::format::printable(&message)).with_hint(
+            "`dfsctl import --all --dry-run` with the same options lists each case under `wider rights`, and \
+             --allow-wider-rights accepts them",
+        ))
+    }
+
     /// Makes the users, and finishes each bucket. The operator has accepted the plan. `confirm` is asked about a bucket only if
     /// its report has more to accept: locks, public ACLs, deletions or failures.
     pub async fn finish(
@@ -146,26 +155,18 @@ impl<'r> ServerImport<'r> {
         options: FinishOptions,
         confirm: impl AsyncFn(&ImportReport) -> Result<(), CliError>,
     ) -> Result<ServerReport, CliError> {
-        if self.iam.as_ref().is_some_and(|iam| iam.reopens_buckets) && !options.allow_incomplete {
-            return Err(CliError::failed(
-                "nothing was changed, because users of an earlier import would gain buckets that they cannot use now",
-            )
-            .with_hint("`dfsctl import --all --dry-run` with the same options names them under `left out`. If they are to have those buckets, add --allow-incomplete"));
-        }
-        if let Some(mut iam) = self.iam.take() {
-            let mut remarks = std::mem::take(&mut self.remarks);
-            principals::narrow(&self.client, &iam, &mut remarks).await?;
+        self.check_rights(options)?;
+        if let Some(iam) = &self.iam {
             // A policy can name only buckets that exist. One that fails here is tried and reported below.
             for bucket in &self.buckets {
                 self.begin(bucket).await.ok();
             }
-            // A new policy has no holders yet. An earlier one may get wider, so it waits until rights have been taken away.
-            self.put_policies(&mut iam, false, &mut remarks).await?;
-            principals::take_rights(&self.client, &iam).await?;
-            self.put_policies(&mut iam, true, &mut remarks).await?;
-            principals::apply(&self.client, &mut iam, &mut remarks).await?;
-            self.remove_compiled(&iam).await?;
-            (self.iam, self.remarks) = (Some(iam), remarks);
+            let policies = iam.policies.iter().map(|policy| self.policy_entry(iam, policy)).collect();
+            let writer = principals::Writer { client: &self.client, source: &self.s3.endpoint(), plan: iam };
+            writer.write(policies, &mut self.remarks).await?;
+            if options.allow_wider_rights {
+                self.remove_compiled(iam).await?;
+            }
         }
         let confirm = async |report: &ImportReport| {
             let opens = report.access.as_ref().is_some_and(|access| access.opens_anything());

@@ -1,18 +1,18 @@
-//! Writes the imported policies, and decides which buckets they reach.
+//! Decides which buckets the imported policies reach.
 //!
 //! MinIO's `readwrite` means all buckets of MinIO. Here it must not open those that the administrator had before, so a policy
 //! reaches the imported buckets by name. The cluster adds those that are created after the policy is attached.
 
 use std::collections::BTreeSet;
 
-use dfs_client::{Client, IamPolicyOptions, PolicyReach, v1};
+use dfs_client::v1;
 use dfs_types::Action;
 use tool_kit::CliError;
 
 use super::ServerImport;
 use super::buckets::State;
 use super::settings::change_policy;
-use crate::import::iam::{IamPlan, PlannedPolicy, without_compiled};
+use crate::import::iam::{IamPlan, Outcome, PlannedPolicy, without_compiled};
 use crate::import::remarks::{Remarks, some_of};
 
 impl ServerImport<'_> {
@@ -78,41 +78,37 @@ impl ServerImport<'_> {
         remarks.note(format!("buckets {others}"), why);
     }
 
-    /// A finished bucket is not added to an earlier policy, from which an administrator may have removed it.
-    fn reach(&self, iam: &IamPlan, policy: &PlannedPolicy) -> PolicyReach {
-        if self.reaches_other_buckets {
-            return PolicyReach::AllBuckets;
-        }
-        let mut names = BTreeSet::new();
-        if let Some(stored) = &policy.stored {
-            let Some(only) = &stored.only else { return PolicyReach::Unchanged };
-            names.extend(&only.buckets);
-        }
+    /// The buckets that the policy is limited to from now on. None: its reach stays.
+    fn wider_reach(&self, iam: &IamPlan, policy: &PlannedPolicy) -> Option<v1::BucketNames> {
+        let before = match &policy.stored {
+            Some(stored) => Some(&stored.only.as_ref()?.buckets),
+            None => None,
+        };
+        let mut names: BTreeSet<&String> = before.into_iter().flatten().collect();
         let existing =
             self.buckets.iter().filter(|bucket| bucket.state != State::New || bucket.is_made.get());
         let added = existing.filter(|bucket| policy.stored.is_none() || bucket.is_pending());
         names.extend(added.map(|bucket| &bucket.importer.bucket).filter(|name| self.is_reachable(iam, name)));
-        PolicyReach::Only(names.into_iter().cloned().collect())
+        let is_wider = before.is_none_or(|before| names.len() > before.len());
+        is_wider.then(|| v1::BucketNames { buckets: names.into_iter().cloned().collect() })
     }
 
-    /// Writes either the policies that an earlier run has `stored`, or the new ones.
-    pub(super) async fn put_policies(
-        &self,
-        iam: &mut IamPlan,
-        stored: bool,
-        remarks: &mut Remarks,
-    ) -> Result<(), CliError> {
-        let options = |policy: &PlannedPolicy| IamPolicyOptions {
+    pub(super) fn policy_entry(&self, iam: &IamPlan, policy: &PlannedPolicy) -> v1::IamImportEntry {
+        let may_reach = !policy.keeps_reach && !policy.outcome.stays();
+        let is_limited = policy.stored.as_ref().is_none_or(|stored| stored.only.is_some());
+        let all_buckets = may_reach && self.reaches_other_buckets && is_limited;
+        let only = self.wider_reach(iam, policy).filter(|_| may_reach && !all_buckets);
+        v1::IamImportEntry {
+            origin: Some(policy.origin.clone()),
+            // A policy that has taken the name of a new one must not be overwritten.
+            read_position: if policy.stored.is_some() { iam.position } else { 0 },
+            document: (policy.outcome == Outcome::Follows || all_buckets || only.is_some())
+                .then(|| policy.document()),
             owner: if policy.stored.is_some() { String::new() } else { self.policy_owner(iam).to_owned() },
-            reach: self.reach(iam, policy),
-        };
-        let options: Vec<_> = iam.policies.iter().map(options).collect();
-        for (policy, options) in iam.policies.iter_mut().zip(options) {
-            if policy.stored.is_some() == stored {
-                put(&self.client, policy, &options, remarks).await?;
-            }
+            only,
+            all_buckets,
+            ..Default::default()
         }
-        Ok(())
     }
 
     /// Removes what earlier releases have compiled into the bucket policies. The users must have their own policies by now.
@@ -124,23 +120,5 @@ impl ServerImport<'_> {
             }
         }
         Ok(())
-    }
-}
-
-async fn put(
-    client: &Client,
-    policy: &mut PlannedPolicy,
-    options: &IamPolicyOptions,
-    remarks: &mut Remarks,
-) -> Result<(), CliError> {
-    match client.put_iam_policy(&policy.name, &policy.document(), options).await {
-        Err(error) if error.reason() == "malformed_policy" && !policy.is_edited => {
-            let outcome = policy.give_up();
-            client.put_iam_policy(&policy.name, &policy.document(), options).await?;
-            remarks
-                .leave_out(format!("policy {}", policy.name), format!("{outcome} here: {}", error.message));
-            Ok(())
-        }
-        outcome => Ok(outcome.map(drop)?),
     }
 }

@@ -1,272 +1,203 @@
 //! Reads the users, groups and policies of the cluster, and makes or changes those of the plan.
 //!
-//! A new user gets its keys last. So one that an interrupted run leaves half made has no credential, and the next run makes
-//! another. For existing users, `narrow` and `take_rights` come before any policy gets wider or gains a holder in `apply`.
+//! All changes of rights are one command, unless they are too many for one. A new user gets its keys afterwards.
 
-use std::collections::BTreeSet;
-
-use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions, v1};
-use dfs_types::limits::MAX_CREDENTIAL_LIFETIME_MS;
+use dfs_client::v1::{self, IamImportEntry, ImportOrigin};
+use dfs_client::{ApiKeyOptions, Client, DfsError, ErrorCode, S3KeyOptions};
+use dfs_types::limits::{MAX_COMMAND_BYTES, MAX_IAM_POLICY_BYTES};
 use dfs_types::{Clock as _, Step, SystemClock};
-use s3_protocol::minio_admin::valid_name;
+use prost::Message as _;
 use tool_kit::CliError;
 
-use crate::import::iam::{ALLOWS_NOTHING, Attachments, Directory, IamPlan, KeyPair, PlannedUser};
+use crate::import::iam::{
+    CLOSED_TO_NEW_KEYS, Directory, IamExport, IamPlan, Imported, Origin, PlannedKey, PlannedUser,
+};
 use crate::import::remarks::Remarks;
 
-/// From here on users have policies.
-const FEATURE_LEVEL: u32 = 12;
+/// From here on the cluster records origins.
+const FEATURE_LEVEL: u32 = 13;
+const ACCESS_KEYS_PER_CHECK: usize = 1000;
+const DOCUMENTS_PER_CHECK: usize = 32;
 
-pub(super) async fn require_level(client: &Client) -> Result<(), CliError> {
+/// What earlier runs have imported from `source`.
+pub(super) async fn origins(client: &Client, source: &str, has_iam: bool) -> Result<Directory, CliError> {
     let level = client.status().await?.feature_level;
-    if level >= FEATURE_LEVEL {
-        return Ok(());
+    if level < FEATURE_LEVEL && has_iam {
+        let message = format!("--iam needs feature level {FEATURE_LEVEL}, and the cluster is at {level}");
+        let remedy = ": finish the upgrade of all servers, then run `dfsctl cluster feature-level raise`";
+        let error =
+            DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
+        return Err(error.with_remedy(remedy, [Step::new("raise_feature_level", &[])]).into());
     }
-    let message = format!("--iam needs feature level {FEATURE_LEVEL}, and the cluster is at {level}");
-    let remedy = ": finish the upgrade of all servers, then run `dfsctl cluster feature-level raise`";
-    let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("feature_level_too_low");
-    Err(error.with_remedy(remedy, [Step::new("raise_feature_level", &[])]).into())
+    let mut here = Directory::default();
+    if level >= FEATURE_LEVEL {
+        let (origins, position) = client.import_origins(source).await?;
+        here.position = position;
+        for info in origins {
+            let origin = info.origin.unwrap_or_default();
+            let key = (origin.kind(), origin.source_name.clone());
+            let imported = Imported {
+                origin,
+                is_removed: info.removed,
+                is_replaced: info.replaced,
+                is_unrecorded: false,
+            };
+            here.imported.insert(key, imported);
+        }
+    }
+    Ok(here)
 }
 
-pub(super) async fn directory(client: &Client) -> Result<Directory, CliError> {
+/// Reads the rest of `here`, and plans.
+pub(super) async fn plan(
+    client: &Client,
+    (export, origin): (&IamExport, &Origin),
+    mut here: Directory,
+    remarks: &mut Remarks,
+) -> Result<IamPlan, CliError> {
     let now_unix_ms = SystemClock::new().unix_millis();
-    let mut directory = Directory { principals: client.principals().await?, ..Directory::default() };
-    for user in directory.principals.iter().filter(|principal| !principal.group) {
+    here.principals = client.principals().await?;
+    for user in here.principals.iter().filter(|principal| !principal.group) {
         let keys = client.s3_keys(&user.name).await?.into_iter();
         for key in keys.filter(|key| key.expires_unix_ms == 0 || key.expires_unix_ms > now_unix_ms) {
-            directory.keys.insert(key.access_key.clone(), key);
+            here.keys.insert(key.access_key.clone(), key);
         }
     }
     for policy in client.iam_policies().await? {
-        directory.policies.push(client.iam_policy(&policy.name).await?);
+        here.policies.push(client.iam_policy(&policy.name).await?);
     }
-    Ok(directory)
+    for access_keys in export.access_keys().chunks(ACCESS_KEYS_PER_CHECK) {
+        let request = v1::CheckIamImportRequest { access_keys: access_keys.to_vec(), ..Default::default() };
+        let used = client.check_iam_import(request).await?.used;
+        here.used_keys
+            .extend(access_keys.iter().zip(used).filter(|(_, used)| *used).map(|(key, _)| key.clone()));
+    }
+    here.add_unrecorded(export, origin);
+
+    // Only the cluster knows which policies it refuses, so a first plan finds the documents to ask about.
+    let documents = IamPlan::new(export, origin, &here, now_unix_ms, &mut Remarks::default()).documents();
+    let (large, documents): (Vec<_>, Vec<_>) =
+        documents.into_iter().partition(|one| one.len() > MAX_IAM_POLICY_BYTES);
+    here.refusals
+        .extend(large.into_iter().map(|one| (one, format!("it has more than {MAX_IAM_POLICY_BYTES} bytes"))));
+    for documents in documents.chunks(DOCUMENTS_PER_CHECK) {
+        let request = v1::CheckIamImportRequest { documents: documents.to_vec(), ..Default::default() };
+        let refusals = client.check_iam_import(request).await?.refusals;
+        here.refusals.extend(documents.iter().cloned().zip(refusals).filter(|(_, why)| !why.is_empty()));
+    }
+    Ok(IamPlan::new(export, origin, &here, now_unix_ms, remarks))
 }
 
-/// The users who have any access to the bucket.
-pub(super) async fn holders(client: &Client, bucket: &str) -> Result<BTreeSet<String>, CliError> {
-    let entries = client.explain_access(&format!("/{bucket}/")).await?.entries.into_iter();
-    Ok(entries.filter(|entry| entry.kind() == v1::ReaderKind::User).map(|entry| entry.name).collect())
+/// Carries out a plan.
+pub(super) struct Writer<'w> {
+    pub client: &'w Client,
+    pub source: &'w str,
+    pub plan: &'w IamPlan,
 }
 
-/// Disables users, and replaces the secrets and policies of their keys.
-pub(super) async fn narrow(client: &Client, plan: &IamPlan, remarks: &mut Remarks) -> Result<(), CliError> {
-    for user in &plan.users {
-        if let Some(here) = &user.here {
-            narrow_user(client, user, here, remarks).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Detaches what only allows, attaches what only denies, and ends memberships that only allow. The plan's new policies must exist.
-pub(super) async fn take_rights(client: &Client, plan: &IamPlan) -> Result<(), CliError> {
-    let groups = plan.groups.iter().filter(|one| one.exists).map(|one| (&one.name, &one.attachments));
-    let users = plan.users.iter().filter(|one| one.here.is_some()).map(|one| (&one.name, &one.attachments));
-    for (holder, changes) in groups.chain(users) {
-        for name in &changes.detach_first {
-            client.attach_iam_policy(name, holder, false).await?;
-        }
-        for name in &changes.attach_first {
-            match client.attach_iam_policy(name, holder, true).await {
-                // `attach` makes space for it.
-                Err(error) if error.code != ErrorCode::LimitExceeded => return Err(error.into()),
-                _ => {}
-            }
-        }
-    }
-    for user in &plan.users {
-        for group in &user.leaves {
-            client.set_membership(group, &user.name, false).await?;
-        }
-    }
-    Ok(())
-}
-
-/// The plan's policies must exist. Afterwards the plan has only users and keys that exist.
-pub(super) async fn apply(
-    client: &Client,
-    plan: &mut IamPlan,
-    remarks: &mut Remarks,
-) -> Result<(), CliError> {
-    for group in &plan.groups {
-        if !group.exists {
+impl Writer<'_> {
+    /// `policies` are the entries of the plan's policies.
+    pub async fn write(&self, policies: Vec<IamImportEntry>, remarks: &mut Remarks) -> Result<(), CliError> {
+        let Self { client, plan, .. } = self;
+        for group in plan.groups.iter().filter(|group| !group.exists) {
             client.create_group(&group.name).await?;
+            self.record_new(&group.rights.entry).await?;
         }
-        attach(client, &group.name, &group.attachments).await?;
-    }
-    for user in &mut plan.users {
-        give_rights(client, user, remarks).await?;
-        add_keys(client, user, remarks).await?;
-        if user.here.is_none() && user.account.keys.is_empty() {
-            client.remove_principal(&user.name).await?;
+        for user in plan.users.iter().filter(|user| user.here.is_none()) {
+            let created = client.create_principal(&user.name, v1::Role::User).await?;
+            // Its first API key, which nobody is given.
+            client.revoke_api_key(&created.principal_id).await?;
+            self.record_new(&user.rights.entry).await?;
         }
-    }
-    plan.users.retain(|user| user.here.is_some() || !user.account.keys.is_empty());
-    Ok(())
-}
 
-/// Empty: the user has the same name here.
-fn aws_username(user: &PlannedUser) -> &str {
-    if user.account.username == user.name { "" } else { &user.account.username }
-}
-
-/// At least a millisecond, because 0 means that the key never expires.
-fn lifetime_ms(key: &KeyPair) -> u64 {
-    let left_ms = |end: u64| end.saturating_sub(SystemClock::new().unix_millis());
-    key.expires_unix_ms.map_or(0, |end| left_ms(end).clamp(1, MAX_CREDENTIAL_LIFETIME_MS))
-}
-
-async fn narrow_user(
-    client: &Client,
-    user: &PlannedUser,
-    here: &v1::PrincipalInfo,
-    remarks: &mut Remarks,
-) -> Result<(), CliError> {
-    if user.account.disabled && !here.disabled {
-        client.set_principal(&user.name, None, Some(true)).await?;
-    }
-    if here.aws_username != aws_username(user) {
-        let is_managed = here.managed && here.role() != v1::Role::Admin;
-        client.set_managed_user(&user.name, is_managed, Some(aws_username(user))).await?;
-    }
-    for key in user.account.keys.iter().filter(|key| key.exists) {
-        // Either policy could allow too much beside the user's other rights. `add_keys` gives it the new one.
-        let document = if key.replaces_policy { ALLOWS_NOTHING } else { &key.document };
-        replace_key(client, &user.name, key, document, remarks).await?;
-    }
-    Ok(())
-}
-
-async fn replace_key(
-    client: &Client,
-    user: &str,
-    key: &KeyPair,
-    document: &str,
-    remarks: &mut Remarks,
-) -> Result<(), CliError> {
-    let (what, pair) =
-        (format!("key {}", key.access_key), (key.access_key.as_str(), key.secret_key.as_str()));
-    match client.replace_s3_key(user, pair, lifetime_ms(key), document).await {
-        Ok(_) => {}
-        Err(error) if error.code == ErrorCode::NotFound => remarks.note(what, ENDED_HERE),
-        Err(error) if error.reason() == "malformed_policy" => {
-            client.replace_s3_key(user, pair, lifetime_ms(key), ALLOWS_NOTHING).await?;
-            remarks.leave_out(what, format!("may do nothing here: {}", error.message));
+        let now_unix_ms = SystemClock::new().unix_millis();
+        let holders =
+            plan.groups.iter().map(|group| &group.rights).chain(plan.users.iter().map(|user| &user.rights));
+        let keys = plan.users.iter().flat_map(|user| &user.keys).filter(|key| key.expires_here.is_some());
+        let entries = policies.into_iter().chain(holders.map(|rights| rights.entry.clone()));
+        let entries = entries.chain(keys.map(|key| key.entry(plan.position, now_unix_ms)));
+        let (changes, records): (Vec<_>, Vec<_>) =
+            entries.partition(|entry| entry.document.is_some() || entry.policies.is_some());
+        let mut skipped = self.send(records).await?;
+        skipped.extend(self.send(changes).await?);
+        for key in &skipped {
+            let why = "has another secret here than at the source, and keeps it: an earlier release has imported it, so either \
+                       side may have changed. If the source's is the new one, revoke this key and create another";
+            remarks.leave_out(format!("key {key}"), why);
         }
-        Err(error) => return Err(error.into()),
-    }
-    Ok(())
-}
 
-/// A policy that goes may have a Deny, so it stays until the new ones are attached, if there is space for both.
-async fn attach(client: &Client, holder: &str, changes: &Attachments) -> Result<(), CliError> {
-    let mut going = changes.detach.iter();
-    for name in &changes.attach {
-        while let Err(error) = client.attach_iam_policy(name, holder, true).await {
-            let other =
-                (error.code == ErrorCode::LimitExceeded).then(|| going.next()).flatten().ok_or(error)?;
-            client.attach_iam_policy(other, holder, false).await?;
-        }
-    }
-    for name in going {
-        client.attach_iam_policy(name, holder, false).await?;
-    }
-    Ok(())
-}
-
-async fn give_rights(client: &Client, user: &PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
-    if user.here.is_none() {
-        let created = client.create_principal(&user.name, v1::Role::User).await?;
-        // Its first API key, which nobody is given.
-        client.revoke_api_key(&created.principal_id).await?;
-        if user.account.disabled {
-            client.set_principal(&user.name, None, Some(true)).await?;
-        }
-    }
-    attach(client, &user.name, &user.attachments).await?;
-    for group in
-        user.groups.iter().filter(|name| user.here.as_ref().is_none_or(|here| !here.groups.contains(name)))
-    {
-        client.set_membership(group, &user.name, true).await?;
-    }
-    for group in &user.leaves_last {
-        client.set_membership(group, &user.name, false).await?;
-    }
-    if !user.is_service_account() && user.here.as_ref().is_none_or(|here| !here.managed) {
-        match client.set_managed_user(&user.name, true, Some(aws_username(user))).await {
-            Ok(_) => {}
-            Err(error) if error.code == ErrorCode::FailedPrecondition && user.here.is_some() => {
-                remarks.note(
-                    format!("user {}", user.name),
-                    format!("keeps its role and buckets: {}", error.message),
-                );
+        let mut added = Vec::new();
+        for user in &plan.users {
+            for key in user.keys.iter().filter(|key| key.expires_here.is_none()) {
+                let what = format!("key {}", key.pair.access_key);
+                if skipped.contains(&user.account.source) {
+                    remarks.leave_out(what, CLOSED_TO_NEW_KEYS);
+                    continue;
+                }
+                match self.create_key(user, key).await {
+                    Ok(()) => added.push(key.entry(plan.position, now_unix_ms)),
+                    Err(error)
+                        if matches!(
+                            error.code,
+                            ErrorCode::AlreadyExists | ErrorCode::InvalidArgument | ErrorCode::LimitExceeded
+                        ) =>
+                    {
+                        remarks.leave_out(what, error.message);
+                    }
+                    Err(error) => return Err(error.into()),
+                }
             }
-            Err(error) => return Err(error.into()),
         }
+        self.send(added).await.map(drop)
     }
-    Ok(())
-}
 
-const ENDED_HERE: &str = "was imported before and has ended here, so it does not come back";
-
-/// An earlier run has imported this user, and only a live key could tell who that is here. It may have been disabled or removed,
-/// so no second user takes its place.
-fn name_lost_user(user: &PlannedUser, keys: usize, remarks: &mut Remarks) {
-    let (what, first_name) = (format!("user {}", user.account.source), valid_name(&user.account.source));
-    if user.name != first_name {
-        let why = format!(
-            "was imported before, and none of its imported keys is left. So its changes and new keys do not arrive: see whether \
-             `dfsctl user show {first_name}` has the rights that it should"
-        );
-        remarks.leave_out(what, why);
-    } else if keys > 1 {
-        remarks.leave_out(what, "was removed here, so its service accounts are not imported");
+    /// Without rights, so that a run after an interruption finds the user or group, and gives it those.
+    async fn record_new(&self, entry: &IamImportEntry) -> Result<(), CliError> {
+        let origin = entry.origin.clone().map(|origin| ImportOrigin {
+            groups: Vec::new(),
+            policies: Vec::new(),
+            ..origin
+        });
+        self.send(vec![IamImportEntry { origin, groups: None, policies: None, ..entry.clone() }])
+            .await
+            .map(drop)
     }
-}
 
-async fn add_keys(client: &Client, user: &mut PlannedUser, remarks: &mut Remarks) -> Result<(), CliError> {
-    let count = user.account.keys.len();
-    // MinIO's root has none, so any of its keys tells that it was here.
-    let has_own_key = user.account.keys.iter().any(|key| key.access_key == user.account.source);
-    for key in std::mem::take(&mut user.account.keys) {
-        if key.exists {
-            if key.replaces_policy {
-                replace_key(client, &user.name, &key, &key.document, remarks).await?;
-            }
-            user.account.keys.push(key);
-            continue;
+    /// Returns the keys that the cluster has skipped.
+    async fn send(&self, mut entries: Vec<IamImportEntry>) -> Result<Vec<String>, CliError> {
+        for origin in entries.iter_mut().filter_map(|entry| entry.origin.as_mut()) {
+            origin.exported = self.plan.exported;
         }
+        let (mut rest, mut skipped) = (entries.as_slice(), Vec::new());
+        while !rest.is_empty() {
+            // A command has ids for names, a document's statements beside its text, and a wrapped secret.
+            let mut bytes = 0;
+            let fitting = rest.iter().take_while(|entry| {
+                bytes += 4 * entry.encoded_len() + 400;
+                bytes <= MAX_COMMAND_BYTES
+            });
+            let (batch, later) = rest.split_at(fitting.count().max(1));
+            skipped.extend(self.client.import_iam(self.source, batch).await?.skipped_keys);
+            rest = later;
+        }
+        Ok(skipped)
+    }
+
+    async fn create_key(&self, user: &PlannedUser, key: &PlannedKey) -> Result<(), DfsError> {
         let options = ApiKeyOptions {
             user: user.name.clone(),
             label: user.label.clone(),
-            lifetime_ms: lifetime_ms(&key),
+            lifetime_ms: key.lifetime_ms(SystemClock::new().unix_millis()),
             ..Default::default()
         };
+        let key = &key.pair;
         let created = if key.document.is_empty() {
             let pair = Some((key.access_key.clone(), key.secret_key.clone()));
-            client.create_s3_key_with(&options, &S3KeyOptions { pair, ..Default::default() }, "").await
+            self.client.create_s3_key_with(&options, &S3KeyOptions { pair, ..Default::default() }, "").await
         } else {
             let pair = Some((key.access_key.as_str(), key.secret_key.as_str()));
-            client.create_s3_key_with_policy(&options, &key.document, pair, "").await
+            self.client.create_s3_key_with_policy(&options, &key.document, pair, "").await
         };
-        let what = format!("key {}", key.access_key);
-        match created {
-            Ok(_) => user.account.keys.push(key),
-            Err(error) if error.code == ErrorCode::AlreadyExists => {
-                remarks.note(what, ENDED_HERE);
-                if user.here.is_none() && (!has_own_key || key.access_key == user.account.source) {
-                    name_lost_user(user, count, remarks);
-                    // Those that were made go with the new user.
-                    user.account.keys.clear();
-                    break;
-                }
-            }
-            Err(error) if matches!(error.code, ErrorCode::InvalidArgument | ErrorCode::LimitExceeded) => {
-                remarks.leave_out(what, error.message);
-            }
-            Err(error) => return Err(error.into()),
-        }
+        created.map(drop)
     }
-    Ok(())
 }

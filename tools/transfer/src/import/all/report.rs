@@ -106,13 +106,13 @@ impl ServerImport<'_> {
             }
         }
         report.groups.extend(iam.groups.iter().map(|group| {
-            let members = iam.users.iter().filter(|user| user.groups.contains(&group.name));
+            let members = iam.users.iter().filter(|user| user.rights.groups.contains(&group.name));
             GroupLine {
                 source: group.source.clone(),
                 name: group.name.clone(),
                 exists: group.exists,
                 members: members.map(|user| user.name.clone()).collect(),
-                policies: group.attachments.wanted.clone(),
+                policies: group.rights.policies.clone(),
             }
         }));
         report.policies.extend(iam.policies.iter().map(|policy| PolicyLine {
@@ -125,14 +125,14 @@ impl ServerImport<'_> {
 }
 
 fn user_line(iam: &IamPlan, user: &PlannedUser) -> UserLine {
-    let new_keys = user.account.keys.iter().filter(|key| !key.exists);
+    let new_keys = user.keys.iter().filter(|key| key.expires_here.is_none());
     UserLine {
         source: user.account.source.clone(),
         name: user.name.clone(),
         exists: user.here.is_some(),
         disabled: user.account.disabled,
         creates_buckets: iam.policies_of(user).any(|policy| policy.creates_buckets()),
-        access_keys: new_keys.map(|key| key.access_key.clone()).collect(),
+        access_keys: new_keys.map(|key| key.pair.access_key.clone()).collect(),
         policies: iam.policies_of(user).map(|policy| policy.name.clone()).collect(),
     }
 }
@@ -209,7 +209,7 @@ impl ServerReport {
         }
         for one in &self.users {
             let parts = [
-                (one.exists, "imported earlier, and its keys get the source's secrets".to_owned()),
+                (one.exists, "imported earlier".to_owned()),
                 (one.disabled, "disabled".to_owned()),
                 listed("keys", &one.access_keys),
                 listed("policies", &one.policies),
@@ -247,9 +247,10 @@ impl ServerReport {
             Some(hint) => format!("{path}: {message} ({hint})"),
             None => format!("{path}: {message}"),
         };
-        let sections: [(&str, Vec<String>); 3] = [
+        let sections: [(&str, Vec<String>); 4] = [
             ("notes", self.remarks.notes.iter().map(remark).collect()),
             ("left out", self.remarks.left_out.iter().map(remark).collect()),
+            ("wider rights", self.remarks.wider_rights.iter().map(remark).collect()),
             ("buckets that are not imported", self.failed.iter().map(failure).collect()),
         ];
         let mut text = String::new();

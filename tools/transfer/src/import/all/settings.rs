@@ -43,10 +43,14 @@ impl BucketSettings {
         if !policy.is_empty() {
             settings.statements = statements(importer, &policy, remarks)?;
         }
-        match client.bucket(bucket).await {
+        let here = match client.bucket(bucket).await {
             Err(error) if error.code == ErrorCode::BucketNotFound => return Ok(settings),
             found => found?,
         };
+        // Rules that it lacks after a first finish may have been removed here.
+        if here.import.is_some_and(|import| import.finished_unix_ms != 0) {
+            return Ok(Self { lifecycle: Vec::new(), cors: Vec::new(), ..settings });
+        }
         let kept = "the bucket here has others, and keeps them";
         if yields(&mut settings.lifecycle, &client.lifecycle(bucket).await?) {
             remarks.note(what("lifecycle rules"), kept);

@@ -5,12 +5,11 @@ use std::collections::BTreeMap;
 use dfs_types::s3_pair::{check_access_key, check_secret_key};
 use s3_protocol::dates;
 use s3_protocol::minio_policy::Renames;
-use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::bucket_policy::statements_of;
 use super::export::{IamExport, Mapping, ServiceAccount};
-use super::policies::{ALLOWS_NOTHING, OF_ROOT, translated};
+use super::policies::{ALLOWS_NOTHING, OF_ROOT, document, translated};
 use crate::import::remarks::Remarks;
 
 #[derive(Clone, Default)]
@@ -25,8 +24,8 @@ pub struct Account {
     pub groups: Vec<String>,
     /// Without those of its groups.
     pub policies: Vec<String>,
-    /// When its policies or groups last changed, by MinIO's clock.
-    pub changed_unix_ms: u64,
+    /// MinIO's root user, which has only service accounts here.
+    pub is_root: bool,
     pub keys: Vec<KeyPair>,
 }
 
@@ -39,14 +38,6 @@ pub struct KeyPair {
     pub document: String,
     /// Why it does not work at the source.
     pub ended: Option<&'static str>,
-    /// An earlier run has imported it.
-    pub exists: bool,
-    /// It allows nothing until the run has changed the rights of its user, which may be too wide meanwhile.
-    pub replaces_policy: bool,
-}
-
-fn time(text: Option<&String>) -> u64 {
-    text.and_then(|text| dates::read_iso(text)).unwrap_or(0)
 }
 
 impl IamExport {
@@ -69,7 +60,7 @@ impl IamExport {
         }
         if !self.users.contains_key(signing_key) && !self.service_accounts.contains_key(signing_key) {
             let policies = vec![OF_ROOT.to_owned()];
-            users.insert(signing_key, Account { policies, ..Account::named(signing_key) });
+            users.insert(signing_key, Account { policies, is_root: true, ..Account::named(signing_key) });
         }
         let mut separate = Vec::new();
         for (access_key, service) in &self.service_accounts {
@@ -93,6 +84,7 @@ impl IamExport {
                     keys,
                     policies: Vec::new(),
                     groups: Vec::new(),
+                    is_root: false,
                     ..parent.clone()
                 });
             } else {
@@ -113,23 +105,19 @@ impl IamExport {
     pub(super) fn group(&self, name: &str, remarks: &mut Remarks) -> Account {
         let (group, mapping) = (self.groups.get(name), self.group_policies.get(name));
         let disabled = !group.is_some_and(|group| group.status.is_enabled());
-        let changed_unix_ms = time(group.and_then(|one| one.updated_at.as_ref()))
-            .max(time(mapping.and_then(|one| one.updated_at.as_ref())));
         let policies = self.attached(mapping.filter(|_| !disabled), remarks);
-        Account { source: name.to_owned(), disabled, policies, changed_unix_ms, ..Account::default() }
+        Account { source: name.to_owned(), disabled, policies, ..Account::default() }
     }
 
     fn user(&self, name: &str, remarks: &mut Remarks) -> Account {
         let (mut account, mapping) = (Account::named(name), self.user_policies.get(name));
         account.policies = self.attached(mapping, remarks);
-        account.changed_unix_ms = time(mapping.and_then(|one| one.updated_at.as_ref()));
         for (group_name, group) in &self.groups {
             if !group.members.iter().flatten().any(|member| member == name) {
                 continue;
             }
             let group = self.group(group_name, remarks);
             account.groups.push(group_name.clone());
-            account.changed_unix_ms = account.changed_unix_ms.max(group.changed_unix_ms);
             if group.disabled {
                 account.is_locked_out = true;
                 let why = format!(
@@ -162,6 +150,11 @@ impl IamExport {
 }
 
 impl Account {
+    /// 1.0.0-rc.1 has made a user for this service account. It keeps its shares and statements, and gets no policy.
+    pub fn is_service_account(&self) -> bool {
+        self.source != self.username
+    }
+
     fn named(name: &str) -> Self {
         Self { source: name.to_owned(), username: name.to_owned(), ..Self::default() }
     }
@@ -195,7 +188,7 @@ fn key_of(
         None => own_policy(access_key, service, renames, remarks),
     };
     let (access_key, secret_key) = (access_key.to_owned(), service.secret_key.0.clone());
-    Some(KeyPair { access_key, secret_key, expires_unix_ms, document, ended, ..KeyPair::default() })
+    Some(KeyPair { access_key, secret_key, expires_unix_ms, document, ended })
 }
 
 /// Empty only if the export says that the key inherits.
@@ -208,7 +201,7 @@ fn own_policy(
     let what = format!("policy of the key {access_key}");
     if !statements_of(&service.session_policy).is_empty() {
         let statements = translated(renames, &service.session_policy, (&what, true), remarks);
-        return json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+        return document(&statements);
     }
     if service.claims["sa-policy"] == "inherited-policy" {
         return String::new();

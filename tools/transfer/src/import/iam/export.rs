@@ -13,6 +13,8 @@ const MAX_FILE_VALUES: usize = 250_000;
 
 /// MinIO's users, groups, service accounts and policies.
 pub struct IamExport {
+    /// Grows with the time at which MinIO wrote the file.
+    pub(super) exported: u64,
     pub(super) policies: BTreeMap<String, Value>,
     pub(super) users: BTreeMap<String, User>,
     pub(super) groups: BTreeMap<String, Group>,
@@ -37,7 +39,6 @@ pub(super) struct User {
 pub(super) struct Group {
     pub status: Status,
     pub members: Option<Vec<String>>,
-    pub updated_at: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -58,7 +59,6 @@ pub(super) struct ServiceAccount {
 pub(super) struct Mapping {
     /// Names, separated by commas.
     pub policy: String,
-    pub updated_at: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -85,12 +85,18 @@ impl IamExport {
         if archive.len() > Self::MAX_BYTES {
             return Err(too_large("the file in --iam"));
         }
-        Self::from_files(&|name| super::zip::file(archive, name, Self::MAX_BYTES))
+        let export = Self::from_files(&|name| super::zip::file(archive, name, Self::MAX_BYTES))?;
+        Ok(Self { exported: super::zip::time(archive).unwrap_or_default() as u64, ..export })
+    }
+
+    pub fn access_keys(&self) -> Vec<String> {
+        self.users.keys().chain(self.service_accounts.keys()).cloned().collect()
     }
 
     /// Each file must be there, because any of them can hold a Deny.
     pub(super) fn from_files(files: Files<'_>) -> Result<Self, CliError> {
         Ok(Self {
+            exported: 0,
             policies: table(files, "policies.json")?,
             users: table(files, "users.json")?,
             groups: table(files, "groups.json")?,

@@ -1,34 +1,34 @@
-//! Which users and groups the export becomes here, and how a later run changes them.
+//! Which users and groups the export becomes here, and which rights each of them has afterwards.
+//!
+//! Only imported groups and policies count. What an administrator has added of the cluster's own stays, and is no change.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use dfs_client::v1::{PrincipalInfo, S3KeyInfo};
-use dfs_types::limits::MAX_GROUPS;
+use dfs_client::v1::{IamImportEntry, ImportOrigin, ImportedKind, NameList, PrincipalInfo, Role};
+use dfs_types::limits::{MAX_ATTACHED_POLICIES, MAX_GROUPS};
 use s3_protocol::minio_admin::valid_name;
 use s3_protocol::minio_policy::Renames;
 
-use super::accounts::{Account, KeyPair};
-use super::attachments::Attachments;
-use super::directory::{Directory, Names, Origin, is_numbered};
+use super::accounts::Account;
+use super::directory::{Directory, Names, Origin, Outcome, origin_of};
 use super::export::IamExport;
+use super::keys::{self, PlannedKey};
 use super::policies::{PlannedPolicy, Policies};
-use crate::import::remarks::{Remarks, some_of};
-
-/// A key's expiry is set as a lifetime, so it differs a little from the source's.
-const EXPIRY_SLACK_MS: u64 = 60_000;
+use crate::import::remarks::Remarks;
 
 #[derive(Default)]
 pub struct IamPlan {
     pub policies: Vec<PlannedPolicy>,
     pub users: Vec<PlannedUser>,
     pub groups: Vec<PlannedGroup>,
+    /// As in [`Directory`].
+    pub position: u64,
+    /// As in [`IamExport`].
+    pub exported: u64,
     /// The cluster's other users. An earlier run may have imported them.
     other_users: BTreeSet<String>,
-    /// A user of an earlier release would gain a bucket, which the operator may have taken away here.
-    pub reopens_buckets: bool,
 }
 
-#[derive(Default)]
 pub struct PlannedUser {
     pub account: Account,
     pub name: String,
@@ -36,29 +36,40 @@ pub struct PlannedUser {
     pub here: Option<PrincipalInfo>,
     /// Of its keys.
     pub label: String,
-    /// The imported groups that it is in afterwards.
-    pub groups: Vec<String>,
-    pub leaves: Vec<String>,
-    /// Groups with a Deny, which limits the user until it has its new policies and groups.
-    pub leaves_last: Vec<String>,
-    pub attachments: Attachments,
-    /// No run has given it policies. So it is new, or has its rights from shares and compiled statements.
-    is_fresh: bool,
+    pub keys: Vec<PlannedKey>,
+    pub rights: Rights,
+    /// It has its rights from the shares and statements of 1.0.0-rc.1.
+    is_unconverted: bool,
 }
 
 pub struct PlannedGroup {
     pub source: String,
     pub name: String,
     pub exists: bool,
-    pub attachments: Attachments,
+    pub rights: Rights,
+}
+
+/// Of a user or group after the run.
+#[derive(Default)]
+pub struct Rights {
+    /// The imported ones, by their names here.
+    pub groups: Vec<String>,
+    pub policies: Vec<String>,
+    /// What the run sends.
+    pub entry: IamImportEntry,
+    stays: bool,
 }
 
 struct Planner<'p> {
+    export: &'p IamExport,
     origin: &'p Origin,
     here: &'p Directory,
     names: Names,
-    /// The names that the source's groups ask for.
-    exported_groups: BTreeSet<String>,
+    /// The names at the source of the imported groups and policies that exist, by their names here.
+    groups_here: BTreeMap<String, String>,
+    policies_here: BTreeMap<String, String>,
+    /// The names here of the planned groups, by their names at the source.
+    groups: BTreeMap<String, String>,
     policies: Policies<'p>,
     remarks: &'p mut Remarks,
 }
@@ -79,85 +90,36 @@ impl IamPlan {
         // `Ann` must not take the name of `ann`.
         accounts.sort_by_key(|account| valid_name(&account.source) != account.source);
         let taken = here.principals.iter().map(|principal| principal.name.as_str());
-        let names = Names(taken.chain(["everyone", "authenticated"]).map(str::to_owned).collect());
-        let policies = Policies::new(export, origin, &renames, here);
-        let exported_groups = export.groups.keys().map(|name| valid_name(name)).collect();
-        let mut planner = Planner { origin, here, names, exported_groups, policies, remarks };
-
-        let mut plan = Self::default();
-        plan.users.extend(accounts.into_iter().filter_map(|account| planner.user(account)));
-        for name in export.groups.keys() {
-            let account = export.group(name, planner.remarks);
-            let group = planner.group(&account, &mut plan);
-            plan.groups.extend(group);
-        }
-        for user in &mut plan.users {
-            // It gets the policies of those groups that it does not join.
-            let mut sources = user.account.policies.clone();
-            for source in &user.account.groups {
-                let is_joined =
-                    |group: &PlannedGroup| group.source == *source && user.groups.contains(&group.name);
-                if !plan.groups.iter().any(is_joined) {
-                    sources.extend(export.group(source, planner.remarks).policies);
-                }
-            }
-            sources.sort();
-            sources.dedup();
-            let (holder, may_add) = (user.here.as_ref(), user.may_add());
-            user.attachments =
-                Attachments::plan(&sources, holder, may_add, &mut planner.policies, planner.remarks);
-        }
-        plan.suspend_keys_of_late_losers();
-        planner.policies.complete(planner.remarks);
-        planner.name_what_has_ended(export, &plan);
-        plan.policies = planner.policies.planned.into_values().collect();
-        plan.name_reopened_buckets(here, remarks);
-        plan.other_users =
-            here.principals.iter().filter(|one| !one.group).map(|one| one.name.clone()).collect();
-        for user in &plan.users {
-            plan.other_users.remove(&user.name);
-        }
-        plan
-    }
-
-    /// An earlier release has given a user each bucket that its policies allow, so one that it lacks now was probably taken away.
-    fn name_reopened_buckets(&mut self, here: &Directory, remarks: &mut Remarks) {
-        for user in self.users.iter().filter(|user| user.is_fresh && user.here.is_some()) {
-            let has = |effect: &str, bucket: &str| {
-                self.policies_of(user)
-                    .any(|policy| policy.decides_files(effect, bucket, &user.account.username))
-            };
-            let closed = here.holders.iter().filter(|(_, holders)| !holders.contains(&user.name));
-            let closed = closed.map(|(bucket, _)| bucket);
-            let gained = some_of(closed.filter(|bucket| has("Allow", bucket) && !has("Deny", bucket)));
-            if !gained.is_empty() {
-                let why = format!(
-                    "gains access to {gained}, where it has none now. If you have taken that away here, take it away at the \
-                     source too, and export again"
-                );
-                remarks.leave_out(format!("user {}", user.name), why);
-                self.reopens_buckets = true;
-            }
-        }
-    }
-
-    /// A policy or group that goes last can gain an Allow in the same run, which the user never had at the source.
-    fn suspend_keys_of_late_losers(&mut self) {
-        let loses_late = |user: &PlannedUser| {
-            !user.leaves_last.is_empty()
-                || self.attachments_of(user).any(|one| one.detach.len() > one.detach_first.len())
+        let mut planner = Planner {
+            export,
+            origin,
+            here,
+            names: Names(taken.chain(["everyone", "authenticated"]).map(str::to_owned).collect()),
+            groups_here: here.source_names(ImportedKind::Group),
+            policies_here: here.source_names(ImportedKind::Policy),
+            groups: BTreeMap::new(),
+            policies: Policies::new(export, &renames, here),
+            remarks,
         };
-        let suspended: Vec<bool> = self.users.iter().map(loses_late).collect();
-        for (user, is_suspended) in self.users.iter_mut().zip(suspended) {
-            user.account.keys.iter_mut().for_each(|key| key.replaces_policy |= is_suspended && key.exists);
+        let mut users: Vec<_> = accounts.into_iter().filter_map(|account| planner.user(account)).collect();
+        let groups = export.groups.keys().filter_map(|name| planner.group(name, &users)).collect();
+        users.iter_mut().for_each(|user| planner.give_rights(user));
+        planner.policies.complete(planner.remarks);
+        planner.name_what_has_ended();
+        let others = here.principals.iter().filter(|one| !one.group).map(|one| one.name.clone());
+        let mut other_users: BTreeSet<String> = others.collect();
+        for user in &users {
+            other_users.remove(&user.name);
         }
+        let policies = planner.policies.planned.into_values().collect();
+        Self { policies, users, groups, position: here.position, exported: export.exported, other_users }
     }
 
-    /// What the user has at the source, also through groups.
+    /// What the user has, also through groups.
     pub fn policies_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p PlannedPolicy> {
-        self.policies.iter().filter(move |policy| {
-            self.attachments_of(user).any(|attachments| attachments.wanted.contains(&policy.name))
-        })
+        self.policies
+            .iter()
+            .filter(move |policy| self.rights_of(user).any(|one| one.policies.contains(&policy.name)))
     }
 
     /// Whether a user of the cluster would lose rights without the statements that an earlier release has compiled for it.
@@ -165,85 +127,64 @@ impl IamPlan {
         let user = self.users.iter().find(|user| user.name == name);
         self.other_users.contains(name)
             || user.is_some_and(|user| {
-                user.is_service_account() || self.attachments_of(user).any(|one| one.is_incomplete)
+                user.account.is_service_account() || self.rights_of(user).any(|one| one.stays)
             })
     }
 
-    fn attachments_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p Attachments> {
-        let groups = self.groups.iter().filter(move |group| user.groups.contains(&group.name));
-        groups.map(|group| &group.attachments).chain([&user.attachments])
+    /// The documents of all policies and keys.
+    pub fn documents(&self) -> BTreeSet<String> {
+        let of_keys = self.users.iter().flat_map(|user| &user.keys).map(|key| key.pair.document.clone());
+        of_keys
+            .filter(|one| !one.is_empty())
+            .chain(self.policies.iter().map(PlannedPolicy::document))
+            .collect()
+    }
+
+    fn rights_of<'p>(&'p self, user: &'p PlannedUser) -> impl Iterator<Item = &'p Rights> {
+        let groups = self.groups.iter().filter(move |group| user.rights.groups.contains(&group.name));
+        groups.map(|group| &group.rights).chain([&user.rights])
     }
 }
 
-impl PlannedUser {
-    /// An earlier release has made this user for one service account. It keeps its shares and statements, and gets no policy.
-    pub fn is_service_account(&self) -> bool {
-        self.account.source != self.account.username
+impl Planner<'_> {
+    fn has_imported_policy(&self, holder: &PrincipalInfo) -> bool {
+        holder.policies.iter().any(|name| self.policies_here.contains_key(name))
     }
 
-    fn may_add(&self) -> bool {
-        self.is_fresh
-            || self.here.as_ref().is_some_and(|here| self.account.changed_unix_ms > here.created_unix_ms)
-    }
-
-    fn is_in(&self, group: &str) -> bool {
-        self.here.as_ref().is_some_and(|here| here.groups.iter().any(|name| name == group))
-    }
-}
-
-/// What a run does to a key that is here. The cluster does not show a secret, so one note stands for all secrets.
-fn note_replacement(key: &KeyPair, here: &S3KeyInfo, remarks: &mut Remarks) {
-    const EFFECT: &str = "from the export, which undoes any change that was made here";
-    remarks.note("each key that is here".to_owned(), format!("gets its secret {EFFECT}"));
-    let is_moved = key.expires_unix_ms.unwrap_or(0).abs_diff(here.expires_unix_ms) > EXPIRY_SLACK_MS;
-    let parts = match (is_moved, key.document != here.document) {
-        (false, false) => return,
-        (true, false) => "expiry",
-        (false, true) => "policy",
-        (true, true) => "expiry and policy",
-    };
-    remarks.note(format!("key {}", key.access_key), format!("gets its {parts} {EFFECT}"));
-}
-
-impl<'p> Planner<'p> {
-    fn has_imported_policy(&self, principal: &PrincipalInfo) -> bool {
-        principal.policies.iter().any(|name| self.policies.is_imported(name))
-    }
-
+    /// Without its rights, which need the groups.
     fn user(&mut self, mut account: Account) -> Option<PlannedUser> {
         let (label, what) = (self.origin.label(&account.source), format!("user {}", account.source));
-        let (directory, remarks, mut here) = (self.here, &mut *self.remarks, None);
-        account.keys.retain_mut(|key| {
-            let what = format!("key {}", key.access_key);
-            let Some(info) = directory.keys.get(&key.access_key) else {
-                key.ended
-                    .iter()
-                    .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and is not imported")));
-                return key.ended.is_none();
-            };
-            key.exists = info.label == label;
-            if !key.exists {
-                let why = format!(
-                    "the user {} has this access key from elsewhere, and keeps its rights",
-                    info.user
-                );
-                remarks.leave_out(what, why);
-                return false;
-            }
-            key.ended
-                .iter()
-                .for_each(|ended| remarks.note(what.clone(), format!("{ended}, and loses its rights here")));
-            note_replacement(key, info, remarks);
-            key.replaces_policy = !info.document.is_empty() && key.document != info.document;
-            here = directory.principals.iter().find(|user| user.name == info.user);
-            true
-        });
-        if account.keys.is_empty() {
+        let (directory, wanted) = (self.here, valid_name(&account.source));
+        let imported = directory.imported(ImportedKind::User, &account.source);
+        // An earlier release, or a run with another address, has imported it. No second user may take its place.
+        let mut own_keys =
+            account.keys.iter().filter(|key| account.is_root || key.access_key == account.source);
+        let is_lost = imported.is_none()
+            && own_keys.any(|key| {
+                let is_of_import = |label: &str| label.starts_with(&format!("{} at ", account.source));
+                directory.used_keys.contains(&key.access_key)
+                    && directory.keys.get(&key.access_key).is_none_or(|info| is_of_import(&info.label))
+            });
+        if is_lost && directory.principal(&wanted).is_some() {
+            let why = format!(
+                "was imported before, and no key from this address is left. So its changes and new keys do not arrive: see \
+                 whether `dfsctl user show {wanted}` has the rights that it should"
+            );
+            self.remarks.leave_out(what, why);
+            return None;
+        }
+        if is_lost || imported.is_some_and(|one| one.is_removed) {
+            self.remarks.note(what, "was removed here, so neither it nor its service accounts come back");
             return None;
         }
         if account.username.contains(|c: char| c == '*' || c.is_control()) {
             self.remarks
                 .leave_out(what, "its name has a star or a control character, so policies cannot use it");
+            return None;
+        }
+        let here = imported.and_then(|one| directory.principal(&one.origin.name));
+        let keys = keys::plan(&mut account, &label, directory, self.remarks);
+        if keys.is_empty() && here.is_none() {
             return None;
         }
         // It may have rights from elsewhere by now, and it leaves the groups whose Denies limit those.
@@ -260,7 +201,7 @@ impl<'p> Planner<'p> {
             }
             _ => {}
         }
-        if let Some(user) = here.filter(|_| account.source != account.username) {
+        if let Some(user) = here.filter(|_| account.is_service_account()) {
             let why = format!(
                 "stays a user of its own, with the rights of its first import. Its parent's policies do not reach it, and \
                  disabling the parent here does not disable it. Once its application has another key, `dfsctl s3key revoke {} \
@@ -269,98 +210,176 @@ impl<'p> Planner<'p> {
             );
             self.remarks.leave_out(format!("user {}", user.name), why);
         }
-        let name =
-            here.map_or_else(|| self.names.take(&valid_name(&account.source)), |user| user.name.clone());
-        let is_fresh = here.is_none_or(|user| !user.managed && !self.has_imported_policy(user));
-        Some(PlannedUser { account, name, here: here.cloned(), label, is_fresh, ..PlannedUser::default() })
-    }
-
-    /// The group that an earlier run has made. Its name fits, and it has the source's policies or only the source's members.
-    fn earlier_group(&self, source: &str, plan: &IamPlan) -> Option<&'p PrincipalInfo> {
-        let wanted = valid_name(source);
-        let is_ours = |group: &&PrincipalInfo| {
-            let all = self.here.principals.iter().filter(|user| user.groups.contains(&group.name)).count();
-            let imported: Vec<_> = plan.users.iter().filter(|user| user.is_in(&group.name)).collect();
-            let is_member = |user: &&PlannedUser| user.account.groups.iter().any(|name| name == source);
-            match self.has_imported_policy(group) {
-                true => all == 0 || !imported.is_empty(),
-                false => all > 0 && all == imported.len() && imported.iter().all(is_member),
-            }
-        };
-        let here: &'p Directory = self.here;
-        let groups = here.principals.iter().filter(|one| one.group && is_numbered(&one.name, &wanted));
-        let free = groups.filter(|group| !plan.groups.iter().any(|planned| planned.name == group.name));
-        // `ops-2` may be the source's own name for another group.
-        let free = free.filter(|group| group.name == wanted || !self.exported_groups.contains(&group.name));
-        free.filter(is_ours).max_by_key(|group| group.created_unix_ms)
-    }
-
-    /// Nobody joins a group that exists here, because it may have more rights by now.
-    fn group(&mut self, account: &Account, plan: &mut IamPlan) -> Option<PlannedGroup> {
-        let (source, wanted) = (account.source.clone(), valid_name(&account.source));
-        let earlier = self.earlier_group(&source, plan);
-        let mut may_add = earlier.is_none_or(|group| account.changed_unix_ms > group.created_unix_ms);
-        let mut members = Vec::new();
-        for user in &mut plan.users {
-            let (what, is_member) = (format!("user {}", user.name), user.account.groups.contains(&source));
-            if let Some(group) = earlier.filter(|group| user.is_in(&group.name)) {
-                if is_member {
-                    may_add |= user.is_fresh;
-                    members.push(user);
-                } else {
-                    let denies = group.policies.iter().any(|name| self.policies.stored_effects(name).denies);
-                    let leaves = if denies { &mut user.leaves_last } else { &mut user.leaves };
-                    leaves.push(group.name.clone());
-                    // Leaving is a change at the source too.
-                    user.account.changed_unix_ms = user.account.changed_unix_ms.max(account.changed_unix_ms);
-                    self.remarks.note(
-                        what,
-                        format!("leaves the group {}, which gives it nothing at the source", group.name),
-                    );
-                }
-                continue;
-            }
-            if !is_member || !user.may_add() || user.is_service_account() {
-                continue;
-            }
-            let why = if earlier.is_some() {
-                "the group exists here, and may have more rights by now".to_owned()
-            } else if user.groups.len() + user.here.as_ref().map_or(0, |here| here.groups.len()) >= MAX_GROUPS
-            {
-                format!("a user has at most {MAX_GROUPS} groups")
-            } else {
-                if user.here.is_some() {
-                    let why =
-                        format!("joins a new group for {source}, even if such a group was removed here");
-                    self.remarks.note(what, why);
-                }
-                members.push(user);
-                continue;
-            };
-            self.remarks.note(what, format!("gets the policies of {source} without joining it: {why}"));
+        let is_unconverted = imported.is_some_and(|one| one.is_unrecorded)
+            && !account.is_service_account()
+            && here.is_some_and(|user| !user.managed && !self.has_imported_policy(user));
+        if is_unconverted {
+            let why = "has its rights from shares and bucket policies. It gets all that it has at the source, also what was \
+                       taken away here";
+            self.remarks.widen(what, why);
         }
-        if earlier.is_none() && members.is_empty() && self.names.0.contains(&wanted) {
-            let why = format!("has no new members, and {wanted} here stays as it is");
-            self.remarks.note(format!("group {source}"), why);
+        let name = here.map_or_else(|| self.names.take(&wanted), |user| user.name.clone());
+        Some(PlannedUser {
+            account,
+            name,
+            here: here.cloned(),
+            label,
+            keys,
+            rights: Rights::default(),
+            is_unconverted,
+        })
+    }
+
+    fn group(&mut self, source: &str, users: &[PlannedUser]) -> Option<PlannedGroup> {
+        let (directory, what, wanted) = (self.here, format!("group {source}"), valid_name(source));
+        let imported = directory.imported(ImportedKind::Group, source);
+        if imported.is_some_and(|one| one.is_removed) {
+            self.remarks.note(what, "was removed here, and does not come back");
             return None;
         }
-        if account.disabled {
-            self.remarks.note(
-                format!("group {source}"),
-                "is disabled at the source, so it gets no members and no policies",
-            );
+        let here = imported.and_then(|one| directory.principal(&one.origin.name));
+        let mut members =
+            users.iter().filter(|user| user.account.groups.iter().any(|name| name == source)).peekable();
+        if here.is_none() && members.peek().is_none() && self.names.0.contains(&wanted) {
+            self.remarks.note(what, format!("has no members, and {wanted} here stays as it is"));
+            return None;
         }
-        let name = earlier.map_or_else(|| self.names.take(&wanted), |group| group.name.clone());
-        members.into_iter().for_each(|user| user.groups.push(name.clone()));
-        let attachments =
-            Attachments::plan(&account.policies, earlier, may_add, &mut self.policies, self.remarks);
-        Some(PlannedGroup { source, name, exists: earlier.is_some(), attachments })
+        let account = self.export.group(source, self.remarks);
+        if account.disabled {
+            self.remarks.note(what, "is disabled at the source, so it gets no members and no policies");
+        }
+        let converts = imported.is_some_and(|one| one.is_unrecorded)
+            && here.is_some_and(|group| !self.has_imported_policy(group))
+            && members.any(|user| user.is_unconverted);
+        let name = here.map_or_else(|| self.names.take(&wanted), |group| group.name.clone());
+        self.groups.insert(source.to_owned(), name.clone());
+        let rights = self.rights(origin_of(ImportedKind::Group, source, &name), &account, here, converts);
+        Some(PlannedGroup { source: source.to_owned(), name, exists: here.is_some(), rights })
     }
 
-    /// Keys and groups that the export lacks stay, because it may be the wrong file, and a revoked key never comes back.
-    fn name_what_has_ended(&mut self, export: &IamExport, plan: &IamPlan) {
-        for (access_key, info) in &self.here.keys {
-            if self.origin.name_in(&info.label).is_some()
+    fn give_rights(&mut self, user: &mut PlannedUser) {
+        let (account, here) = (&user.account, user.here.as_ref());
+        let origin = origin_of(ImportedKind::User, &account.source, &user.name);
+        let mut rights = self.rights(origin, account, here, user.is_unconverted);
+        rights.entry.disable = account.disabled && here.is_none_or(|here| !here.disabled);
+        if here.is_none() || user.is_unconverted {
+            let may_be_managed =
+                here.is_none_or(|here| here.role() != Role::Admin && !self.here.owners.contains(&here.name));
+            if !may_be_managed {
+                self.remarks.note(
+                    format!("user {}", user.name),
+                    "keeps its role and buckets, and so is no managed user",
+                );
+            }
+            rights.entry.managed = Some(may_be_managed);
+        }
+        let imported = self.here.imported(ImportedKind::User, &account.source);
+        if rights.entry.managed.is_some()
+            || (account.is_service_account() && imported.is_some_and(|one| one.is_unrecorded))
+        {
+            rights.entry.aws_username = (account.username != user.name).then(|| account.username.clone());
+        }
+        user.rights = rights;
+    }
+
+    /// With `converts`, the holder gets what it has at the source, whatever it has here.
+    fn rights(
+        &mut self,
+        mut origin: ImportOrigin,
+        account: &Account,
+        holder: Option<&PrincipalInfo>,
+        converts: bool,
+    ) -> Rights {
+        let (here, export) = (self.here, self.export);
+        let what = format!(
+            "{} {}",
+            if origin.kind() == ImportedKind::Group { "group" } else { "user" },
+            origin.name
+        );
+        let (groups, own_groups) = split(holder.map_or(&[], |one| one.groups.as_slice()), &self.groups_here);
+        let (policies, own_policies) =
+            split(holder.map_or(&[], |one| one.policies.as_slice()), &self.policies_here);
+
+        // It gets the policies of those groups that it has no space for.
+        let (mut sources, mut space) =
+            (account.policies.clone(), MAX_GROUPS.saturating_sub(own_groups.len()));
+        for group in &account.groups {
+            let is_removed = here.is_removed(ImportedKind::Group, group);
+            if is_removed || space > 0 {
+                origin.groups.push(group.clone());
+                space -= usize::from(!is_removed);
+            } else {
+                let why = format!(
+                    "gets the policies of {group} without joining it: a user has at most {MAX_GROUPS} groups"
+                );
+                self.remarks.note(what.clone(), why);
+                sources.extend(export.group(group, self.remarks).policies);
+            }
+        }
+        let space = MAX_ATTACHED_POLICIES.saturating_sub(own_policies.len());
+        origin.policies = self.policies.attach(sources.into_iter().collect(), space, self.remarks);
+
+        let existing = |kind: ImportedKind, names: &[String]| -> BTreeSet<String> {
+            names.iter().filter(|name| !here.is_removed(kind, name)).cloned().collect()
+        };
+        let state = |one: &ImportOrigin| {
+            (
+                existing(ImportedKind::Group, &one.groups),
+                existing(ImportedKind::Policy, &one.policies),
+                one.digest.clone(),
+            )
+        };
+        let base = here
+            .imported(origin.kind(), &origin.source_name)
+            .map(|one| one.origin.clone())
+            .unwrap_or_default();
+        let (present, wanted) = ((groups, policies, String::new()), state(&origin));
+        let outcome = match holder.is_none() || converts {
+            true => Outcome::Follows,
+            false => Outcome::of(&what, [&present, &state(&base), &wanted], self.remarks),
+        };
+        let (groups, policies, _) = if outcome.stays() { present } else { wanted };
+
+        // The run can give it Allows through a group or a policy, which the source limits with such a Deny.
+        let is_new = |name: &&String, before: &[String], after: &BTreeSet<String>| {
+            !before.contains(name) && !after.contains(*name)
+        };
+        let mut missing: Vec<String> =
+            origin.policies.iter().filter(|name| is_new(name, &base.policies, &policies)).cloned().collect();
+        for group in origin.groups.iter().filter(|name| is_new(name, &base.groups, &groups)) {
+            missing.extend(export.group(group, self.remarks).policies);
+        }
+        for policy in missing.iter().filter(|policy| self.policies.denies(policy)) {
+            let why = format!(
+                "has the Deny of the policy {policy} at the source, and a change here keeps it from arriving"
+            );
+            self.remarks.widen(what.clone(), why);
+        }
+
+        let group_name = |source: &String| {
+            let imported = here.imported(ImportedKind::Group, source).map(|one| &one.origin.name);
+            self.groups.get(source).or(imported).cloned()
+        };
+        let groups: Vec<String> = groups.iter().filter_map(group_name).collect();
+        let policies: Vec<String> =
+            policies.iter().filter_map(|source| self.policies.name_of(source)).collect();
+        let follows = outcome == Outcome::Follows;
+        let all = |own: Vec<String>, imported: &[String]| NameList { names: [&own[..], imported].concat() };
+        let entry = IamImportEntry {
+            read_position: if holder.is_some() { here.position } else { u64::MAX },
+            groups: (follows && origin.kind() == ImportedKind::User).then(|| all(own_groups, &groups)),
+            policies: follows.then(|| all(own_policies, &policies)),
+            origin: Some(if outcome.stays() { base } else { origin }),
+            ..Default::default()
+        };
+        Rights { groups, policies, entry, stays: outcome.stays() }
+    }
+
+    /// Keys that the export lacks stay, because it may be the wrong file, and a revoked key never comes back.
+    fn name_what_has_ended(&mut self) {
+        let (export, here) = (self.export, self.here);
+        for (access_key, info) in &here.keys {
+            if here.imported(ImportedKind::Key, access_key).is_some()
                 && !export.users.contains_key(access_key)
                 && !export.service_accounts.contains_key(access_key)
             {
@@ -371,12 +390,15 @@ impl<'p> Planner<'p> {
                 self.remarks.leave_out(format!("key {access_key}"), why);
             }
         }
-        let planned: BTreeSet<_> = plan.groups.iter().map(|group| &group.name).collect();
-        for group in self.here.principals.iter().filter(|one| one.group && !planned.contains(&one.name)) {
-            if self.has_imported_policy(group) && plan.users.iter().any(|user| user.is_in(&group.name)) {
-                let why = "is not at the source, and still gives imported policies to imported users";
-                self.remarks.leave_out(format!("group {}", group.name), why);
-            }
+        if here.imported.values().any(|one| one.origin.exported > export.exported) {
+            let why = "is older than one that was imported before, and would bring back its secrets and rights: export again";
+            self.remarks.widen("the export".to_owned(), why);
         }
     }
+}
+
+/// The names at the source of those that are imported, and the others.
+fn split(names: &[String], sources: &BTreeMap<String, String>) -> (BTreeSet<String>, Vec<String>) {
+    let imported = names.iter().filter_map(|name| sources.get(name)).cloned().collect();
+    (imported, names.iter().filter(|name| !sources.contains_key(*name)).cloned().collect())
 }

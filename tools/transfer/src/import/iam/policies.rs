@@ -1,23 +1,19 @@
 //! Which policies MinIO's become here.
-//!
-//! The `Id` of an imported policy names its origin, with a digest of the statements that the import wrote. So a later run finds
-//! the policy under any name, and does not overwrite what an administrator has made of it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use dfs_client::v1::IamPolicyInfo;
+use dfs_client::v1::{IamPolicyInfo, ImportOrigin, ImportedKind};
 use s3_protocol::minio_policy::{self, ADMINISTRATION, Renames};
 use serde_json::{Value, json};
 
 use super::bucket_policy::{one_or_many, statements_of};
-use super::directory::{Directory, Names, Origin};
+use super::directory::{Directory, Names, Outcome, digest, origin_of, statements_in};
 use super::export::IamExport;
 use crate::import::remarks::Remarks;
 
 /// The name of the policy that stands for the rights of MinIO's root user. No policy there can have a comma.
 pub(super) const OF_ROOT: &str = ",root";
-pub const ALLOWS_NOTHING: &str = r#"{"Version":"2012-10-17","Statement":[]}"#;
-const ID_START: &str = "imported ";
+pub(super) const ALLOWS_NOTHING: &str = r#"{"Version":"2012-10-17","Statement":[]}"#;
 /// It leaves space for a number.
 const MAX_NAME_BYTES: usize = 120;
 
@@ -25,53 +21,37 @@ pub struct PlannedPolicy {
     /// Its name at MinIO, or several with commas between them.
     pub source: String,
     pub name: String,
-    label: String,
     statements: Vec<Value>,
     /// As the cluster has it.
     pub stored: Option<IamPolicyInfo>,
-    /// An administrator has changed it here, so its document stays.
-    pub is_edited: bool,
+    /// What the run records.
+    pub origin: ImportOrigin,
+    pub outcome: Outcome,
+    /// An administrator has changed its owner or its reach.
+    pub keeps_reach: bool,
 }
 
 /// The policies of one import.
 pub(super) struct Policies<'p> {
     export: &'p IamExport,
-    origin: &'p Origin,
     renames: &'p Renames,
+    here: &'p Directory,
     names: Names,
-    /// Those of earlier runs, by their name here.
-    earlier: BTreeMap<&'p str, EarlierPolicy<'p>>,
     /// By source.
     pub planned: BTreeMap<String, PlannedPolicy>,
 }
 
-struct EarlierPolicy<'p> {
-    info: &'p IamPolicyInfo,
-    source: String,
-    /// Of the statements that the import wrote.
-    digest: String,
-    statements: Vec<Value>,
+fn denies(statements: &[Value]) -> bool {
+    statements.iter().any(|one| one["Effect"] != "Allow")
 }
 
-/// What kinds of statements a policy has.
-#[derive(Clone, Copy)]
-pub(super) struct Effects {
-    pub allows: bool,
-    pub denies: bool,
-}
-
-fn effects(statements: &[Value]) -> Effects {
-    let allows = |one: &Value| one["Effect"] == "Allow";
-    Effects { allows: statements.iter().any(allows), denies: !statements.iter().all(allows) }
-}
-
-fn digest(statements: &[Value]) -> String {
-    blake3::hash(json!(statements).to_string().as_bytes()).to_hex()[..16].to_owned()
+pub(super) fn document(statements: &[Value]) -> String {
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
 /// In place of statements that cannot be used. Their Deny may limit what other policies allow.
 fn substitute(statements: &[Value]) -> (Vec<Value>, &'static str) {
-    match effects(statements).denies {
+    match denies(statements) {
         true => (
             vec![json!({"Effect": "Deny", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]})],
             "denies everything",
@@ -113,75 +93,66 @@ pub(super) fn translated(
 }
 
 impl<'p> Policies<'p> {
-    pub fn new(export: &'p IamExport, origin: &'p Origin, renames: &'p Renames, here: &'p Directory) -> Self {
-        let read = |info: &'p IamPolicyInfo| {
-            let document: Value = serde_json::from_str(&info.document).ok()?;
-            let (digest, label) = document["Id"].as_str()?.strip_prefix(ID_START)?.split_once(' ')?;
-            let (source, statements) = (origin.name_in(label)?.to_owned(), statements_of(&document).to_vec());
-            Some((info.name.as_str(), EarlierPolicy { info, source, digest: digest.to_owned(), statements }))
-        };
+    pub fn new(export: &'p IamExport, renames: &'p Renames, here: &'p Directory) -> Self {
         let names = Names(here.policies.iter().map(|policy| policy.name.clone()).collect());
-        let earlier = here.policies.iter().filter_map(read).collect();
-        Self { export, origin, renames, names, earlier, planned: BTreeMap::new() }
+        Self { export, renames, here, names, planned: BTreeMap::new() }
     }
 
-    /// Whether an earlier run has made the policy of this name.
-    pub fn is_imported(&self, name: &str) -> bool {
-        self.earlier.contains_key(name)
+    /// Whether it has a Deny at the source.
+    pub fn denies(&self, source: &str) -> bool {
+        source
+            .split(',')
+            .filter_map(|name| self.export.policies.get(name))
+            .any(|one| denies(statements_of(one)))
     }
 
-    /// Of an imported policy, by its name here.
-    pub fn effects(&self, name: &str) -> Effects {
-        let planned = self.planned.values().find(|one| one.name == name && !one.is_edited);
-        let earlier = self.earlier.get(name).map(|one| &one.statements);
-        effects(planned.map(|one| &one.statements).or(earlier).map_or(&[], Vec::as_slice))
+    pub fn name_of(&self, source: &str) -> Option<String> {
+        let imported = self.here.imported(ImportedKind::Policy, source).map(|one| &one.origin.name);
+        self.planned.get(source).map(|one| &one.name).or(imported).cloned()
     }
 
-    /// The same before this run. A new policy has none.
-    pub fn stored_effects(&self, name: &str) -> Effects {
-        effects(self.earlier.get(name).map(|one| one.statements.as_slice()).unwrap_or_default())
-    }
-
-    /// Whether this run gives an earlier policy an Allow that it lacks now.
-    pub fn gains_allow(&mut self, name: &str, remarks: &mut Remarks) -> bool {
-        let source = self.earlier.get(name).map(|one| one.source.clone());
-        let Some(source) = source.filter(|source| self.export.policies.contains_key(source)) else {
-            return false;
-        };
-        self.plan(&source, true, remarks);
-        let (new, stored) = (&self.planned[&source], &self.earlier[name].statements);
-        new.name == name && !new.is_edited && new.allowed().any(|one| !stored.contains(one))
-    }
-
-    /// The names here of at most `room` policies that say what all of `sources` say.
-    pub fn attach(&mut self, sources: &[String], room: usize, remarks: &mut Remarks) -> Vec<String> {
-        let (single, merged) =
-            sources.split_at(if sources.len() > room { room.max(1) - 1 } else { sources.len() });
-        let merged = (!merged.is_empty()).then(|| merged.join(","));
-        single.iter().chain(&merged).map(|source| self.plan(source, true, remarks)).collect()
+    /// At most `space` policies that say what all of `sources` say, and beside them those that were removed here.
+    pub fn attach(&mut self, sources: BTreeSet<String>, space: usize, remarks: &mut Remarks) -> Vec<String> {
+        let (removed, mut sources): (Vec<_>, Vec<_>) =
+            sources.into_iter().partition(|source| self.here.is_removed(ImportedKind::Policy, source));
+        if sources.len() > space {
+            let merged = sources.split_off(space.max(1) - 1).join(",");
+            sources.push(merged);
+        }
+        sources.extend(removed);
+        sources.iter().for_each(|source| self.plan(source, true, remarks));
+        sources
     }
 
     /// Adds the policies that nobody has, except those that come with MinIO.
     pub fn complete(&mut self, remarks: &mut Remarks) {
-        let export = self.export;
+        let (export, here) = (self.export, self.here);
         for source in export.policies.keys() {
             if minio_policy::builtin(source).is_none()
-                || self.earlier.values().any(|one| one.source == *source)
+                || here.imported(ImportedKind::Policy, source).is_some()
             {
                 self.plan(source, false, remarks);
             }
         }
-        for one in self.earlier.values().filter(|one| !self.planned.contains_key(&one.source)) {
-            let name = &one.info.name;
-            let why =
-                format!("is gone at the source: once it is detached, `dfsctl policy rm {name}` removes it");
-            remarks.note(format!("policy {name}"), why);
+        for (name, source) in here.source_names(ImportedKind::Policy) {
+            if !self.planned.contains_key(&source) {
+                let why = format!(
+                    "is gone at the source: once it is detached, `dfsctl policy rm {name}` removes it"
+                );
+                remarks.note(format!("policy {name}"), why);
+            }
         }
     }
 
-    fn plan(&mut self, source: &str, in_use: bool, remarks: &mut Remarks) -> String {
-        if let Some(planned) = self.planned.get(source) {
-            return planned.name.clone();
+    fn plan(&mut self, source: &str, in_use: bool, remarks: &mut Remarks) {
+        let here = self.here;
+        let imported = here.imported(ImportedKind::Policy, source);
+        if let Some(removed) = imported.filter(|one| one.is_removed) {
+            return remarks
+                .note(format!("policy {}", removed.origin.name), "was removed here, and does not come back");
+        }
+        if self.planned.contains_key(source) {
+            return;
         }
         let mut statements = Vec::new();
         if source == OF_ROOT {
@@ -203,66 +174,55 @@ impl<'p> Policies<'p> {
                 source.chars().map(valid).take(MAX_NAME_BYTES).collect()
             }
         };
-        // A copy that an administrator has made of it has its mark too.
-        let earlier = self.earlier.values().filter(|one| one.source == source);
-        let earlier = earlier.min_by_key(|one| one.info.created_unix_ms);
-        let is_edited = earlier.is_some_and(|one| digest(&one.statements) != one.digest);
-        if let Some(one) = earlier.filter(|_| is_edited) {
-            let what = format!("policy {}", one.info.name);
-            if one.digest == digest(&statements) {
-                remarks.note(what, "was changed here, and stays so");
-            } else {
-                remarks.leave_out(what, "was changed here and at the source, and stays as it is here");
+        let name = imported.map_or_else(|| self.names.take(&wanted), |one| one.origin.name.clone());
+        let what = format!("policy {name}");
+        if let Some(why) = here.refusals.get(&document(&statements)) {
+            let (others, effect) = substitute(&statements);
+            statements = others;
+            remarks.leave_out(what.clone(), format!("the cluster refuses it, so it {effect} here: {why}"));
+        }
+        let mut origin = ImportOrigin {
+            digest: digest(&document(&statements)),
+            ..origin_of(ImportedKind::Policy, source, &name)
+        };
+        let stored = imported.and_then(|_| here.policies.iter().find(|policy| policy.name == name)).cloned();
+        let mut outcome = Outcome::Follows;
+        if let Some((imported, stored)) = imported.zip(stored.as_ref()) {
+            let present = digest(&stored.document);
+            outcome = Outcome::of(&what, [&present, &imported.origin.digest, &origin.digest], remarks);
+            if outcome.stays() {
+                origin = imported.origin.clone();
+            }
+            let source_denies: Vec<Value> =
+                statements.iter().filter(|one| one["Effect"] != "Allow").cloned().collect();
+            let has_denies =
+                statements_in(&document(&source_denies)).is_subset(&statements_in(&stored.document));
+            if outcome == Outcome::Conflicts && in_use && !has_denies {
+                remarks.widen(what, "has a Deny at the source, and a change here keeps it from arriving");
             }
         }
-        if let Some(one) = earlier.filter(|one| !is_edited && one.digest != digest(&statements)) {
-            remarks.note(format!("policy {}", one.info.name), "gets another document from the export");
-        }
-        let stored = earlier.map(|one| one.info.clone());
-        let name = stored.as_ref().map_or_else(|| self.names.take(&wanted), |info| info.name.clone());
-        let (label, source) = (self.origin.label(source), source.to_owned());
+        let keeps_reach = imported.is_some_and(|one| one.is_replaced);
         let planned = PlannedPolicy {
-            source: source.clone(),
-            name: name.clone(),
-            label,
+            source: source.to_owned(),
+            name,
             statements,
             stored,
-            is_edited,
+            origin,
+            outcome,
+            keeps_reach,
         };
-        self.planned.insert(source, planned);
-        name
+        self.planned.insert(source.to_owned(), planned);
     }
 }
 
 impl PlannedPolicy {
     pub fn document(&self) -> String {
-        if let Some(stored) = self.stored.as_ref().filter(|_| self.is_edited) {
-            return stored.document.clone();
-        }
-        let id = format!("{ID_START}{} {}", digest(&self.statements), self.label);
-        json!({"Version": "2012-10-17", "Id": id, "Statement": self.statements}).to_string()
-    }
-
-    /// For a policy that the cluster refuses. Returns what it does from now on.
-    pub fn give_up(&mut self) -> &'static str {
-        let (statements, outcome) = substitute(&self.statements);
-        self.statements = statements;
-        outcome
+        document(&self.statements)
     }
 
     /// Whether an Allow names the bucket, or keys in it, for this user.
     pub fn names_bucket(&self, bucket: &str, username: &str) -> bool {
         self.allowed().any(|one| names_bucket(one, bucket, username))
-    }
-
-    /// Whether a statement with this effect is about reading, listing, writing or deleting files of the bucket.
-    pub fn decides_files(&self, effect: &str, bucket: &str, username: &str) -> bool {
-        let of_files = ["s3:*", "s3:GetObject", "s3:ListBucket", "s3:PutObject", "s3:DeleteObject"];
-        self.statements.iter().any(|one| {
-            one["Effect"] == effect
-                && texts(&one["Action"]).any(|action| of_files.contains(&action))
-                && names_bucket(one, bucket, username)
-        })
     }
 
     /// Whether it allows creating buckets that it does not name one by one.

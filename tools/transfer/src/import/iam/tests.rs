@@ -1,15 +1,15 @@
 //! Exports in MinIO's form, and the plans that they give.
 
-use dfs_client::v1::{IamPolicyInfo, PrincipalInfo, S3KeyInfo};
+use dfs_client::v1::{IamPolicyInfo, ImportOrigin, ImportedKind, PrincipalInfo, S3KeyInfo};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use super::policies::ALLOWS_NOTHING;
 use super::*;
-use crate::import::remarks::Remarks;
+use crate::import::remarks::{Remark, Remarks};
 
 /// In January 2027.
 const NOW_UNIX_MS: u64 = 1_800_000_000_000;
-const LATER: &str = "2028-01-01T00:00:00.123456789Z";
 
 /// `files` has the export's files by the stem of their names. Others are empty.
 fn export(files: &Value) -> Result<IamExport, tool_kit::CliError> {
@@ -18,53 +18,69 @@ fn export(files: &Value) -> Result<IamExport, tool_kit::CliError> {
     })
 }
 
+fn source() -> Origin {
+    Origin { endpoint: "http://m".into(), signing_key: "root".into(), buckets: Default::default() }
+}
+
 fn plan(files: &Value, here: &Directory) -> (IamPlan, Remarks) {
     let mut remarks = Remarks::default();
-    let origin =
-        Origin { endpoint: "http://m".into(), signing_key: "root".into(), buckets: Default::default() };
-    (IamPlan::new(&export(files).unwrap(), &origin, here, NOW_UNIX_MS, &mut remarks), remarks)
+    (IamPlan::new(&export(files).unwrap(), &source(), here, NOW_UNIX_MS, &mut remarks), remarks)
 }
 
 /// The cluster after a first run.
 fn imported(files: &Value) -> Directory {
     let (plan, mut here) = (plan(files, &Directory::default()).0, Directory::default());
-    let principal = |name: &String, attachments: &Attachments| PrincipalInfo {
-        name: name.clone(),
-        policies: attachments.attach.clone(),
-        created_unix_ms: NOW_UNIX_MS,
-        ..Default::default()
-    };
+    let mut origins: Vec<ImportOrigin> = Vec::new();
     for user in &plan.users {
-        let groups = user.groups.clone();
-        here.principals.push(PrincipalInfo {
-            groups,
-            managed: true,
-            ..principal(&user.name, &user.attachments)
-        });
-        here.keys.extend(user.account.keys.iter().map(|one| key(&one.access_key, &user.name, &user.label)));
+        let (name, groups, policies) =
+            (user.name.clone(), user.rights.groups.clone(), user.rights.policies.clone());
+        here.principals.push(PrincipalInfo { name, groups, policies, managed: true, ..Default::default() });
+        origins.extend(user.rights.entry.origin.clone());
+        for one in &user.keys {
+            let (access_key, info) = key(&one.pair.access_key, &user.name, &user.label);
+            here.used_keys.insert(access_key.clone());
+            here.keys.insert(access_key, S3KeyInfo { document: one.pair.document.clone(), ..info });
+            origins.extend(one.entry(0, NOW_UNIX_MS).origin);
+        }
     }
     for group in &plan.groups {
-        here.principals.push(PrincipalInfo { group: true, ..principal(&group.name, &group.attachments) });
+        let (name, policies) = (group.name.clone(), group.rights.policies.clone());
+        here.principals.push(PrincipalInfo { name, policies, group: true, ..Default::default() });
+        origins.extend(group.rights.entry.origin.clone());
     }
     for policy in &plan.policies {
         let (name, document) = (policy.name.clone(), policy.document());
         here.policies.push(IamPolicyInfo { name, document, ..Default::default() });
+        origins.push(policy.origin.clone());
+    }
+    for origin in origins {
+        here.imported
+            .insert((origin.kind(), origin.source_name.clone()), Imported { origin, ..Default::default() });
     }
     here
+}
+
+fn recorded<'h>(here: &'h mut Directory, kind: ImportedKind, name: &str) -> &'h mut Imported {
+    here.imported.get_mut(&(kind, name.to_owned())).unwrap()
 }
 
 fn key(access_key: &str, user: &str, label: &str) -> (String, S3KeyInfo) {
     (access_key.to_owned(), S3KeyInfo { user: user.into(), label: label.into(), ..Default::default() })
 }
 
-fn left_out(remarks: &Remarks) -> Vec<&str> {
-    remarks.left_out.iter().map(|remark| remark.what.as_str()).collect()
+fn subjects(remarks: &std::collections::BTreeSet<Remark>) -> Vec<&str> {
+    remarks.iter().map(|remark| remark.what.as_str()).collect()
 }
 
-/// As `+ATTACHED -DETACHED`.
-fn changes(attachments: &Attachments) -> String {
-    let attached = attachments.attach.iter().map(|name| format!("+{name}"));
-    attached.chain(attachments.detach.iter().map(|name| format!("-{name}"))).collect::<Vec<_>>().join(" ")
+fn left_out(remarks: &Remarks) -> Vec<&str> {
+    subjects(&remarks.left_out)
+}
+
+/// The name, and `GROUPS/POLICIES` if the run sets them.
+fn changes(user: &PlannedUser) -> String {
+    let entry = &user.rights.entry;
+    let lists = entry.groups.iter().chain(&entry.policies).map(|list| list.names.join(","));
+    format!("{} {}", user.name, lists.collect::<Vec<_>>().join("/")).trim_end().to_owned()
 }
 
 /// `EFFECT ACTION,ACTION RESOURCE`, and perhaps a condition as `TEST KEY VALUE`.
@@ -119,10 +135,9 @@ fn service_accounts_are_keys_of_their_parent() {
         "rooted": service_account("root", Value::Null),
     });
     let (plan, remarks) = plan(&files, &Directory::default());
-    let users: Vec<_> =
-        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect();
-    assert_eq!(users, ["ann +p", "root +minio-root"]);
-    let [own, empty, narrow, plain] = &plan.users[0].account.keys[..] else { panic!("ann has four keys") };
+    assert_eq!(plan.users.iter().map(changes).collect::<Vec<_>>(), ["ann /p", "root /minio-root"]);
+    let keys: Vec<_> = plan.users[0].keys.iter().map(|key| &key.pair).collect();
+    let [own, empty, narrow, plain] = keys[..] else { panic!("ann has four keys") };
     assert!(own.document.is_empty() && plain.document.is_empty() && narrow.document.contains("s3:PutObject"));
     assert_eq!(
         (empty.document.as_str(), left_out(&remarks)),
@@ -144,7 +159,7 @@ fn keys_that_do_not_work_at_the_source_are_not_imported() {
         files["svcaccts"][name][field] = json!(value);
     }
     let (plan, remarks) = plan(&files, &Directory::default());
-    let keys = plan.users.iter().flat_map(|user| &user.account.keys);
+    let keys = plan.users.iter().flat_map(|user| &user.keys).map(|key| &key.pair);
     let keys: Vec<_> = keys.map(|key| (key.access_key.as_str(), key.expires_unix_ms)).collect();
     assert_eq!(keys, [("ann", None), ("later", Some(4_102_444_800_000))]);
     assert_eq!((remarks.notes.len(), remarks.left_out.len()), (2, 2));
@@ -159,11 +174,8 @@ fn a_key_that_has_ended_at_the_source_loses_its_rights_or_is_named() {
     files["svcaccts"] = json!({"off": service_account("ann", Value::Null)});
     files["svcaccts"]["off"]["status"] = json!("off");
     let (plan, remarks) = plan(&files, &here);
-    let off = &plan.users[0].account.keys[1];
-    assert_eq!(
-        (off.exists, off.document.as_str(), left_out(&remarks)),
-        (true, ALLOWS_NOTHING, vec!["key gone"])
-    );
+    let off = plan.users[0].keys[1].entry(0, NOW_UNIX_MS);
+    assert_eq!((off.document.as_deref(), left_out(&remarks)), (Some(ALLOWS_NOTHING), vec!["key gone"]));
 }
 
 #[test]
@@ -181,130 +193,153 @@ fn an_equal_name_is_not_the_same_user_group_or_policy() {
     };
     let mut here = imported(&with_team());
     assert_eq!(names(&here), "ann team no p q");
+    here.imported.clear();
+    here.keys.get_mut("ann").unwrap().label = "ann at http://other".into();
+    assert_eq!(names(&here), "no-2 p-2 q-2", "no second user takes the place of one from another address");
     here.keys.clear();
-    here.policies
-        .iter_mut()
-        .for_each(|policy| policy.document = policy.document.replace("http://m", "http://other"));
+    here.used_keys.clear();
     assert_eq!(names(&here), "ann-2 team-2 no-2 p-2 q-2");
-    here.keys.extend([key("ann", "ann", "ann at http://other")]);
-    assert_eq!(names(&here), "no-2 p-2 q-2");
+}
+
+/// The changes of the first user, what is left out, and what can widen rights.
+fn later_run(files: &Value, here: &Directory) -> [String; 3] {
+    let (plan, remarks) = plan(files, here);
+    [changes(&plan.users[0]), left_out(&remarks).join(","), subjects(&remarks.wider_rights).join(",")]
 }
 
 #[test]
-fn a_later_run_follows_the_source_and_restores_nothing() {
-    let second = |files: &Value, here: &Directory| {
-        let (plan, remarks) = plan(files, here);
-        (changes(&plan.users[0].attachments), remarks.left_out.len())
-    };
+fn rights_follow_the_source_unless_they_were_changed_here() {
     let (mut files, mut here) = (with_team(), imported(&with_team()));
-    assert_eq!(second(&files, &here), (String::new(), 0));
-    files["user_mappings"]["ann"] = json!({"policy": "q,no", "updatedAt": LATER});
-    assert_eq!(second(&files, &here), ("+no +q -p".to_owned(), 0));
-    files["user_mappings"]["ann"] = json!({"policy": "q,no"});
-    assert_eq!(second(&files, &here), ("+no -p".to_owned(), 1), "q may have been detached here");
-    here.principals[0].policies = ["p", "no", "own"].map(str::to_owned).into();
-    assert_eq!(second(&with_team(), &here), (String::new(), 1), "a Deny that was attached here stays");
-}
+    assert_eq!(later_run(&files, &here), ["ann", "", ""]);
+    here.principals[0].policies.push("own".to_owned());
+    files["user_mappings"]["ann"]["policy"] = json!("q");
+    files["groups"]["team"]["members"] = json!([]);
+    assert_eq!(later_run(&files, &here), ["ann /own,q", "", ""]);
 
-#[test]
-fn a_later_run_names_what_it_may_undo() {
-    let (mut files, mut here) = (with_team(), imported(&with_team()));
-    here.principals[0].policies = vec!["no".to_owned()];
-    here.keys.get_mut("ann").unwrap().document = ALLOWS_NOTHING.to_owned();
-    files["user_mappings"]["ann"]["updatedAt"] = json!(LATER);
-    let notes = plan(&files, &here).1.notes;
-    for start in [
-        "gets its secret",
-        "gets its policy",
-        "gets the policy p, even if",
-        "loses the policy no with its Deny",
-    ] {
-        assert!(notes.iter().any(|note| note.why.starts_with(start)), "{start}: {notes:?}");
+    let edits: [fn(&mut PrincipalInfo); 3] =
+        [|ann| ann.policies.clear(), |ann| ann.groups.clear(), |ann| ann.policies.push("no".to_owned())];
+    for edit in edits {
+        let mut here = imported(&with_team());
+        edit(&mut here.principals[0]);
+        assert_eq!(later_run(&with_team(), &here), ["ann", "", ""]);
+        assert_eq!(later_run(&files, &here), ["ann", "user ann", ""]);
     }
 }
 
 #[test]
-fn rights_are_taken_away_first() {
+fn a_member_of_a_disabled_group_is_disabled() {
     let (mut files, here) = (with_team(), imported(&with_team()));
-    files["user_mappings"]["ann"] = json!({"policy": "q,no", "updatedAt": LATER});
-    let attachments = plan(&files, &here).0.users.remove(0).attachments;
-    assert_eq!(attachments.attach_first, ["no"]);
-    assert_eq!(attachments.detach_first, ["p"]);
-}
-
-#[test]
-fn a_deny_that_was_attached_here_stays_with_the_allows_of_its_policy() {
-    let mut files = with_team();
-    files["policies"]["no"] = policy(&["Allow GetObject logs/*", "Deny PutObject photos/a"]);
-    let mut here = imported(&files);
-    here.principals[0].policies.push("no".to_owned());
-    let (plan, remarks) = plan(&files, &here);
-    assert!(plan.users[0].attachments.detach.is_empty());
-    assert_eq!(left_out(&remarks), ["user ann"]);
-}
-
-#[test]
-fn a_member_who_has_left_or_is_locked_out_loses_the_group() {
-    let here = imported(&with_team());
-    for (field, value, lost) in [("members", json!([]), ""), ("status", json!("disabled"), "-p")] {
-        let mut files = with_team();
-        files["groups"]["team"][field] = value;
-        let user = plan(&files, &here).0.users.remove(0);
-        assert_eq!(user.account.disabled, field == "status");
-        assert_eq!((changes(&user.attachments).as_str(), user.leaves), (lost, vec!["team".to_owned()]));
-    }
-    let mut files = with_team();
-    files["groups"] = json!({});
-    assert_eq!(left_out(&plan(&files, &here).1), ["group team"]);
-}
-
-/// Ann's own policy has an Allow and a Deny, and so stays unless there is a reason to detach it. `team` only denies.
-fn with_limits() -> Value {
-    let mut files = with_team();
-    files["policies"]["p"] = policy(&["Allow GetObject photos/*", "Deny GetObject photos/a"]);
-    files["policies"]["q"] = policy(&["Deny GetObject photos/secret/*"]);
-    files
-}
-
-#[test]
-fn who_leaves_a_group_keeps_its_deny_longest_and_no_allow_that_it_limited() {
-    let (mut files, here) = (with_limits(), imported(&with_limits()));
-    files["user_mappings"] = json!({});
-    files["groups"]["team"] = json!({"status": "enabled", "members": [], "updatedAt": LATER});
+    files["groups"]["team"]["status"] = json!("disabled");
     let user = plan(&files, &here).0.users.remove(0);
-    assert_eq!(changes(&user.attachments), "-p");
-    assert_eq!((user.leaves, user.leaves_last), (vec![], vec!["team".to_owned()]));
+    assert_eq!((user.rights.entry.disable, changes(&user).as_str()), (true, "ann /"));
 }
 
 #[test]
-fn a_policy_does_not_stay_for_its_deny_if_it_gains_an_allow() {
-    let (mut files, here) = (with_limits(), imported(&with_limits()));
-    files["user_mappings"] = json!({});
-    assert_eq!(changes(&plan(&files, &here).0.users[0].attachments), "");
-    files["policies"]["p"] = policy(&["Allow * *"]);
-    let user = plan(&files, &here).0.users.remove(0);
-    assert_eq!(changes(&user.attachments), "-p");
-    // The wider document is stored while she still has the policy.
-    assert!(user.account.keys[0].replaces_policy);
+fn what_was_removed_here_does_not_come_back() {
+    let (mut files, mut here) = (with_team(), imported(&with_team()));
+    recorded(&mut here, ImportedKind::Group, "team").is_removed = true;
+    recorded(&mut here, ImportedKind::Policy, "p").is_removed = true;
+    here.principals.truncate(1);
+    here.principals[0].groups.clear();
+    here.principals[0].policies.clear();
+    files["user_mappings"]["ann"]["policy"] = json!("no,p");
+    assert_eq!(later_run(&files, &here), ["ann /no", "", ""]);
+    let later = plan(&files, &here).0;
+    assert!(later.groups.is_empty() && later.policies.iter().all(|policy| policy.source != "p"));
+    recorded(&mut here, ImportedKind::User, "ann").is_removed = true;
+    assert!(plan(&files, &here).0.users.is_empty());
 }
 
 #[test]
-fn a_key_loses_its_policy_only_after_its_user_has_changed() {
+fn a_deny_that_cannot_arrive_needs_consent() {
+    let mut files = with_team();
+    files["user_mappings"]["ann"]["policy"] = json!("no,p");
     let mut here = imported(&with_team());
-    assert!(!plan(&with_team(), &here).0.users[0].account.keys[0].replaces_policy);
-    here.keys.get_mut("ann").unwrap().document = policy(&["Allow GetObject photos/a"]).to_string();
-    assert!(plan(&with_team(), &here).0.users[0].account.keys[0].replaces_policy);
+    here.principals[0].policies.clear();
+    assert_eq!(later_run(&files, &here), ["ann", "user ann", "user ann"]);
+    let mut here = imported(&with_team());
+    recorded(&mut here, ImportedKind::Policy, "no").is_removed = true;
+    assert_eq!(later_run(&files, &here), ["ann", "", "user ann"]);
+}
+
+#[test]
+fn a_key_that_was_changed_here_stays_and_gets_no_siblings() {
+    let mut files = with_team();
+    files["svcaccts"]["app"] = service_account("ann", Value::Null);
+    let edits: [fn(&mut Directory); 4] = [
+        |here| here.keys.get_mut("ann").unwrap().document = ALLOWS_NOTHING.to_owned(),
+        |here| here.keys.get_mut("ann").unwrap().expires_unix_ms = NOW_UNIX_MS + 1,
+        |here| recorded(here, ImportedKind::Key, "ann").is_replaced = true,
+        |here| here.keys.clear(),
+    ];
+    for edit in edits {
+        let mut here = imported(&with_team());
+        assert_eq!(plan(&files, &here).0.users[0].keys.len(), 2);
+        edit(&mut here);
+        let (plan, remarks) = plan(&files, &here);
+        assert!(plan.users[0].keys.iter().all(|key| key.entry(0, NOW_UNIX_MS).document.is_none()));
+        assert_eq!(left_out(&remarks), ["key app"]);
+    }
 }
 
 #[test]
 fn a_policy_that_was_edited_here_stays() {
     let (mut files, mut here) = (with_team(), imported(&with_team()));
     files["policies"]["p"] = policy(&["Allow PutObject photos/new/*"]);
-    assert!(plan(&files, &here).0.policies[1].document().contains("photos/new/*"));
+    assert_eq!(plan(&files, &here).0.policies[1].outcome, Outcome::Follows);
     here.policies[1].document = here.policies[1].document.replace("photos/*", "photos/own/*");
     let (plan, remarks) = plan(&files, &here);
-    assert!(plan.policies[1].document().contains("photos/own/*"));
-    assert_eq!(left_out(&remarks), ["policy p"]);
+    assert_eq!((plan.policies[1].outcome, left_out(&remarks)), (Outcome::Conflicts, vec!["policy p"]));
+}
+
+#[test]
+fn a_policy_that_the_cluster_refuses_loses_its_allows_and_keeps_denying() {
+    let files = ann_with(policy(&["Allow GetObject photos/*", "Deny GetObject photos/hr/"]));
+    let refusals = [(plan(&files, &Directory::default()).0.policies[0].document(), "why".to_owned())].into();
+    let (plan, remarks) = plan(&files, &Directory { refusals, ..Default::default() });
+    let document = plan.policies[0].document();
+    assert!(document.contains(r#"["s3:*"]"#) && !document.contains("Allow"), "{document}");
+    assert!(left_out(&remarks).contains(&"policy p"));
+}
+
+/// MinIO exports each list in a random order, which looked like a change at the source.
+#[test]
+fn the_order_of_lists_is_no_change() {
+    let with = |resources: [&str; 2]| {
+        let mut document = policy(&["Allow GetObject *"]);
+        document["Statement"][0]["Resource"] = json!(resources.map(|name| format!("arn:aws:s3:::{name}/*")));
+        let mut files = ann_with(document.clone());
+        files["svcaccts"]["app"] = service_account("ann", document);
+        files
+    };
+    let plan = plan(&with(["logs", "photos"]), &imported(&with(["photos", "logs"]))).0;
+    assert_eq!(plan.policies[0].outcome, Outcome::Agrees);
+    assert!(plan.users[0].keys.iter().all(|key| key.entry(0, NOW_UNIX_MS).document.is_none()));
+}
+
+#[test]
+fn an_older_export_needs_consent() {
+    let mut here = imported(&with_team());
+    recorded(&mut here, ImportedKind::Key, "ann").origin.exported = 1;
+    assert_eq!(later_run(&with_team(), &here), ["ann", "", "the export"]);
+}
+
+/// 1.0.0-rc.2 recorded no origins, so nobody knows which side has changed.
+#[test]
+fn an_unrecorded_user_follows_the_source_only_after_both_agree() {
+    let (mut files, mut here) = (with_team(), imported(&with_team()));
+    for policy in &mut here.policies {
+        let mut document: Value = serde_json::from_str(&policy.document).unwrap();
+        let digest = directory::short_hash(&document["Statement"].to_string());
+        document["Id"] = json!(format!("imported {digest} {} at http://m", policy.name));
+        policy.document = document.to_string();
+    }
+    here.imported.clear();
+    here.add_unrecorded(&export(&files).unwrap(), &source());
+    assert_eq!(here.imported.len(), 6);
+    assert_eq!(later_run(&files, &here), ["ann", "", ""]);
+    files["user_mappings"]["ann"]["policy"] = json!("p,q");
+    assert_eq!(later_run(&files, &here), ["ann", "user ann", ""]);
 }
 
 #[test]
@@ -336,8 +371,7 @@ fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
     files["users"]["bob"] = files["users"]["ann"].clone();
     files["groups"]["team"]["members"] = json!(["ann", "bob"]);
     files["svcaccts"]["app"] = service_account("ann", policy(&["Allow GetObject *"]));
-    let user =
-        |name: &str| PrincipalInfo { name: name.into(), created_unix_ms: NOW_UNIX_MS, ..Default::default() };
+    let user = |name: &str| PrincipalInfo { name: name.into(), ..Default::default() };
     let mut here = Directory {
         principals: vec![
             PrincipalInfo { groups: vec!["team".into()], ..user("ann") },
@@ -349,28 +383,14 @@ fn users_of_an_earlier_release_get_policies_in_place_of_statements() {
         keys: [("ann", "ann"), ("app", "ann.app"), ("bob", "bob")]
             .map(|(name, user)| key(name, user, &format!("{name} at http://m")))
             .into(),
-        policies: Vec::new(),
-        holders: [("photos".into(), ["ann".into()].into())].into(),
+        ..Default::default()
     };
-    let attached = |plan: &IamPlan| -> Vec<String> {
-        plan.users.iter().map(|user| format!("{} {}", user.name, changes(&user.attachments))).collect()
-    };
-    // Bob was taken out of the group here, and the conversion gave him its bucket again with the exit code 0.
-    let (reopening, remarks) = plan(&files, &here);
-    assert!(reopening.reopens_buckets && left_out(&remarks).contains(&"user bob"));
-    for closed in [&["Allow * *", "Deny * photos/*"][..], &["Allow ListAllMyBuckets,GetBucketLocation *"]] {
-        let mut files = files.clone();
-        files["policies"]["q"] = policy(closed);
-        assert!(!plan(&files, &here).0.reopens_buckets, "{closed:?}");
-    }
-
-    here.holders.get_mut("photos").unwrap().insert("bob".into());
+    here.add_unrecorded(&export(&files).unwrap(), &source());
     let (plan, remarks) = plan(&files, &here);
-    assert_eq!(attached(&plan), ["ann +p", "bob +q", "ann.app "], "bob must not get the shares of team");
-    assert_eq!(
-        (changes(&plan.groups[0].attachments).as_str(), left_out(&remarks)),
-        ("+q", vec!["user ann.app"])
-    );
+    assert_eq!(plan.users.iter().map(changes).collect::<Vec<_>>(), ["ann team/p", "bob team/", "ann.app"]);
+    assert_eq!(plan.groups[0].rights.policies, ["q"]);
+    assert_eq!(left_out(&remarks), ["user ann.app"]);
+    assert_eq!(subjects(&remarks.wider_rights), ["user ann", "user bob"]);
     assert!(plan.needs_statements("ann.app"), "a second key of that user must not get the rights of ann");
     let statement = |sid: &str, users: &[&str]| {
         let users: Vec<_> = users.iter().map(|name| format!("arn:aws:iam:::user/{name}")).collect();

@@ -9,11 +9,8 @@ const END_OF_DIRECTORY: &[u8] = b"PK\x05\x06";
 /// The file whose path ends with this name. None: it is missing or damaged. A file of more than `max_bytes` is cut off one byte
 /// behind that limit, and not checked.
 pub(super) fn file(archive: &[u8], name: &str, max_bytes: usize) -> Option<Zeroizing<Vec<u8>>> {
-    let number = |at: usize, bytes: usize| {
-        let field = archive.get(at..at.checked_add(bytes)?)?;
-        Some(field.iter().rev().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
-    };
-    let end = archive.windows(END_OF_DIRECTORY.len()).rposition(|bytes| bytes == END_OF_DIRECTORY)?;
+    let number = |at: usize, bytes: usize| number(archive, at, bytes);
+    let end = end_of_directory(archive)?;
     let mut entry = number(end + 16, 4)?;
     for _ in 0..number(end + 10, 2)? {
         let path_bytes = number(entry + 28, 2)?;
@@ -38,4 +35,18 @@ pub(super) fn file(archive: &[u8], name: &str, max_bytes: usize) -> Option<Zeroi
         return (size > max_bytes || checksum.sum() as usize == number(entry + 16, 4)?).then_some(content);
     }
     None
+}
+
+/// The date and time of the first file, as MS-DOS packs them. A later time is a larger number.
+pub(super) fn time(archive: &[u8]) -> Option<usize> {
+    number(archive, number(archive, end_of_directory(archive)? + 16, 4)? + 12, 4)
+}
+
+fn end_of_directory(archive: &[u8]) -> Option<usize> {
+    archive.windows(END_OF_DIRECTORY.len()).rposition(|bytes| bytes == END_OF_DIRECTORY)
+}
+
+fn number(archive: &[u8], at: usize, bytes: usize) -> Option<usize> {
+    let field = archive.get(at..at.checked_add(bytes)?)?;
+    Some(field.iter().rev().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)))
 }
