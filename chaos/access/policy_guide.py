@@ -175,6 +175,7 @@ def no_allow_opens_the_trash():
 def a_managed_user_owns_nothing():
     assert not allowed(s3("app").create_bucket, "of-app") and allowed(s3("wide").create_bucket, "of-wide")
     assert dfsctl_json("bucket show of-wide")["owner_name"] == "admin"
+    dfsctl("bucket public-acls photos allow")
     s3("app").put_object(Bucket="photos", Key="uploads/b", Body=b"x", ACL="public-read")
     assert "public" not in access("photos/uploads/b")
     assert dfsctl("user set ann --managed on", code=None).returncode
@@ -221,6 +222,7 @@ def a_deny_suspends_a_link_and_a_lost_allow_ends_it():
 def the_report_names_each_way_in():
     root = s3()
     root.create_bucket(Bucket="mixed")
+    root.delete_public_access_block(Bucket="mixed")
     for key in ["team/plan", "published"]:
         root.put_object(Bucket="mixed", Key=key, Body=b"x")
     root.put_object(Bucket="mixed", Key="open", Body=b"x", ACL="public-read")

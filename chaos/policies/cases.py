@@ -3,7 +3,7 @@
 A case gives user-1 a new policy, and then has steps as in play.py. Those without `differs` must agree with MinIO.
 """
 
-from differences import DIFFERENCES, PUBLIC_ACL, SECOND_MARKER
+from differences import DIFFERENCES, SECOND_MARKER
 from draw_move import ALL, EXPORT, FINISH_ALL
 from servers import secret
 
@@ -64,7 +64,8 @@ NAMED = [
     """,
     """
     Allow Action=s3:PutObject,s3:PutBucketPolicy Resource=later,later/*
-    differs public ACL: user-1 PutObject later/top body=21 x-amz-acl=public-read
+    user-1 PutObject later/top body=21 x-amz-acl=public-read
+    anonymous GetObject later/top
     """,
     """
     Allow Action=s3:GetObject,s3:PutObject,s3:ListBucket Resource=locked,locked/*
@@ -210,7 +211,7 @@ def script() -> list[str]:
         steps.append(f"mc admin policy create ALIAS own policy-{number}.json")
         steps += [line for line in lines(case) if line not in statements]
     shown = {step.removeprefix("differs ").partition(":")[0] for step in steps if step.startswith("differs")}
-    assert shown == {*DIFFERENCES, PUBLIC_ACL, SECOND_MARKER}, "each named difference needs a case"
+    assert shown == {*DIFFERENCES, SECOND_MARKER}, "each named difference needs a case"
     return steps
 
 

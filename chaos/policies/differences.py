@@ -5,7 +5,6 @@ cases.py has a fixed case of each. No row decides what a user's policies allow: 
 
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from fnmatch import fnmatchcase
 
 from accounts import name_of
 from calls import Call
@@ -321,20 +320,8 @@ def second_marker(call: Call, old: list[str], new: list[str]) -> bool:
     return is_plain and new == [MARKER, *old] and old[:1] in ([], [MARKER])
 
 
-def public_acl(witness: Witness) -> bool:
-    """In a bucket that root has made, a writer publishes by an ACL if at MinIO it could by a bucket policy."""
-    call, accounts = witness.call, witness.accounts
-    caller = accounts.user(call.caller) if call.caller.startswith("session") else call.caller
-    # `s3:*` is not enough.
-    patterns = {name for one in accounts.statements(caller) for name in one.get("Action", ["*"])} - {"s3:*"}
-    if accounts.user(caller) != "root" and not any(fnmatchcase("s3:PutBucketPolicy", name) for name in patterns):
-        return False
-    # MinIO refuses the empty document only after it has authorized the call.
-    return not witness.ask(caller, "PutBucketPolicy", call.bucket).denied
-
-
-# These two show in what a write leaves, and the judge undoes that.
-SECOND_MARKER, PUBLIC_ACL = "second marker", "public ACL"
+# It shows in what a write leaves, and the judge undoes that.
+SECOND_MARKER = "second marker"
 # Only the scripted cluster has it.
 OWNERS_TRASH = "owner's trash"
 DIFFERENCES: dict[str, Callable[[Case], bool]] = {

@@ -11,7 +11,7 @@ from dataclasses import replace
 import objects
 from accounts import Accounts, name_of
 from calls import Call
-from differences import PUBLIC_ACL, SECOND_MARKER, Case, excuse, public_acl, second_marker
+from differences import SECOND_MARKER, Case, excuse, second_marker
 from documents import names_bucket
 from kinds import kind_of
 from leg import Leg
@@ -47,10 +47,6 @@ class Judge:
         for leg, new, version in zip(self.legs, responses[1:], versions[1:], strict=True):
             self.compare(leg, Case(call, responses[0], new, witness, leg.name, frozenset(leg.unedited), hidden))
             self.compare_interfaces(leg, witness, new, version)
-            if call.name == "CreateBucket" and new.code == "OK" and self.accounts.user(call.caller) != "root":
-                leg.ignoring_acls.add(call.bucket)
-            if call.options.get("x-amz-acl") == "public-read" and new.allowed:
-                self.unpublish(leg, witness)
         responses[0] = next((one for one in witness.responses.values() if one.allowed), responses[0])
         is_taken = any(response.allowed for response in responses)
         for server, response, version in zip(self.servers, responses, versions, strict=True):
@@ -147,13 +143,6 @@ class Judge:
                     kind = f"{interface.name} allows more: {call.name}{' of a version' if version else ''}"
                     self.report(leg.name, kind, str(call), call)
                     self.diverged |= {(call.bucket, call.key)} if call.writes else set()
-
-    def unpublish(self, leg: Leg, witness: Witness) -> None:
-        """Removes a public ACL if the named difference explains it. Another one stays, and later reads show it."""
-        call = replace(witness.call, caller="root", name="GetObjectAcl", options={})
-        if call.bucket not in leg.ignoring_acls and b"AllUsers" in leg.cluster.send(call).body and public_acl(witness):
-            self.counts[f"excused as {PUBLIC_ACL}"] += 1
-            leg.cluster.send(replace(call, name="PutObjectAcl", options={"x-amz-acl": "private"}))
 
     def repeat(self, server: Server, call: Call, version: str | None) -> None:
         if call.name == "CreateMultipartUpload" or call.operation.on == "upload":

@@ -14,8 +14,6 @@ class Leg:
         """Those with an API key."""
         self.unedited = set(BUCKETS if self.name == IMPORTED else [])
         """The buckets whose policy is as the import has left it."""
-        self.ignoring_acls = set(self.unedited)
-        """The buckets that an import or a user has made."""
 
     def add_keys(self) -> None:
         for user in USERS:

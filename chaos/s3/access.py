@@ -17,6 +17,7 @@ def statement(effect, principal, action, resource, **more):
 def lists(s3, somebody, stranger, refused):
     """Access lists of a bucket and of its objects."""
     s3.create_bucket(Bucket=BUCKET, ACL="public-read")
+    s3.delete_public_access_block(Bucket=BUCKET)
     refused("BucketAlreadyExists", s3.create_bucket, Bucket=BUCKET)
     s3.put_object(Bucket=BUCKET, Key="closed", Body=b"closed")
     s3.put_object(Bucket=BUCKET, Key="open", Body=b"open", ACL="public-read")

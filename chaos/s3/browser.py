@@ -104,6 +104,7 @@ def unsigned(s3):
 if __name__ == "__main__":
     s3 = client()
     s3.create_bucket(Bucket="pages")
+    s3.delete_public_access_block(Bucket="pages")
     step(pages, s3)
     step(forms, s3)
     step(unsigned, s3)

@@ -340,6 +340,7 @@ def public_acls():
         assert report["access"]["public_versions"] == 1, report
         run_import("finish s3://acls --with-access --yes")
         assert is_public("acls")
+        anonymous.get_object(Bucket="acls", Key="open")
 
         run_import("s3://acls dfs://blocked-here")
         gateway.put_public_access_block(Bucket="blocked-here", PublicAccessBlockConfiguration=block)

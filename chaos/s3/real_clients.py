@@ -123,6 +123,7 @@ def lists(s3):
 
 def listed_metadata_needs_the_right_to_read(s3):
     s3.create_bucket(Bucket="listed", ACL="public-read")
+    s3.delete_public_access_block(Bucket="listed")
     for key, acl in [("open", "public-read"), ("closed", "private")]:
         s3.put_object(Bucket="listed", Key=key, Metadata={"of": key}, ACL=acl)
     body = unsigned("/listed?list-type=2&metadata=true").send()[2].decode()
@@ -293,6 +294,7 @@ def customer_keys(s3):
 def main():
     s3 = client()
     s3.create_bucket(Bucket=BUCKET)
+    s3.delete_public_access_block(Bucket=BUCKET)
     for check in [
         encodings_of_a_key,
         names_and_values_of_metadata,

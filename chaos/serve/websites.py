@@ -120,6 +120,7 @@ def index_and_error_page():
 
 
 def credentials_are_ignored():
+    s3.delete_public_access_block(Bucket="by-acl")
     s3.put_object(Bucket="by-acl", Key="secret", Body=b"secret")
     s3.put_object(Bucket="by-acl", Key="open", Body=b"open", ACL="public-read", Metadata={"author": "ann"})
     s3.put_bucket_website(Bucket="by-acl", WebsiteConfiguration=INDEX)

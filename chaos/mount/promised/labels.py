@@ -13,6 +13,7 @@ from objects import Objects, visit
 def chmod_is_in_place(case):
     dfsctl_json("bucket set", case.bucket, "--versioning", "on")
     objects = Objects(case)
+    dfsctl_json("bucket public-acls", case.bucket, "allow")
     objects.put("tool", b"public", ACL="public-read")
     ours, theirs = case.mount("a").path / "tool", case.mount("b").path / "tool"
     assert stat.S_IMODE(theirs.stat().st_mode) == 0o644
@@ -76,6 +77,7 @@ def copy_keeps_labels_of_target(case):
 
 def save_by_rename_keeps_labels(case):
     objects = Objects(case)
+    dfsctl_json("bucket public-acls", case.bucket, "allow")
     objects.put("page", b"old", ContentType="text/x-own", Tagging="k=v", Metadata={"by": "ann"}, ACL="public-read")
     run("sed", "-i", "s/old/new/", case.mount("mount").path / "page")
     assert objects.labels("page") == ("text/x-own", {"k": "v"}, "ann"), objects.labels("page")

@@ -82,7 +82,10 @@ pub const DENIES: Scenario = Scenario {
 pub const PUBLIC: Scenario = Scenario {
     name: "access-public",
     about: "Nothing becomes public by an ACL or an upload link unless the owner allows it, and S3 reports what is public.",
-    run: |_| run("public.py", with_chosen_cases),
+    run: |_| {
+        let mc = needs::installed("programs.sh", "chaos/s3/programs.txt")?.join("mc");
+        run("public.py", |command| with_chosen_cases(command.env("MC", mc)))
+    },
     tier: Tier::Ci,
     weight: Weight::Busy,
     ..Scenario::DEFAULT

@@ -409,6 +409,9 @@ async fn access_lists_show_no_names_to_strangers(server: &TestServer) {
         ..Default::default()
     };
     server.admin().set_bucket_access(open).await.unwrap();
+    assert_eq!(code(stranger.get_bucket_access(ask(list)).await), ErrorCode::PermissionDenied);
+    let allow = v1::SetPublicAclsRequest { mutation: mutation(), bucket: "photos".into(), allowed: true };
+    server.admin().set_public_acls(allow).await.unwrap();
     let seen = stranger.get_bucket_access(ask(list)).await.unwrap().into_inner();
     let grants = seen.list.unwrap().grants;
     assert!(grants.len() == 1 && grants[0].name.is_empty() && seen.owner_name.is_empty(), "{grants:?}");
