@@ -244,6 +244,7 @@ fn write_over(
     row.policy = policy_for(ctx, bucket, row.own_policy, row.policy)?;
     // Under the new name it is a new version, which gets what the bucket gives to each.
     row.lock = None;
+    let own_tags = row.sealed_tags.clone();
     reseal(ctx, c, bucket, &mut row)?;
     version_times::arrive(ctx, &mut row)?;
     // This comes before anything is dropped, because what is replaced may have the same manifest.
@@ -270,7 +271,10 @@ fn write_over(
         ctx.put::<Versions>(&key, &installed);
     }
     published::write_over(ctx, (from, head.version), (file_id, position), &c.to)?;
-    if is_kept
+    // The history of a temporary file would show the content without the tags that hide it now.
+    let is_retagged = ctx.feature_level()? >= RELEASE_0_13
+        && ctx.must_get::<Versions>(&(file_id, Newest(position)))?.sealed_tags != own_tags;
+    if (is_kept && !is_retagged)
         || !temporary_files::drop_renamed(ctx, from, head.version, edits::given(ctx, c.edit.as_deref())?)?
     {
         leave_name(ctx, (bucket_id, bucket), &c.from, head, is_kept)?;
