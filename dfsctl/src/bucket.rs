@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use admin_json::{Dialect, lock_rule_text};
 use clap::{Subcommand, ValueEnum};
+use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
 use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
@@ -18,7 +19,7 @@ use crate::file::lock;
 use crate::handover::Handover;
 use crate::ipfs::profiles_or_none;
 use crate::lifecycle::{self, LifecycleArgs};
-use crate::lost_links::{self, LinkScope};
+use crate::lost_links::{self, SideEffects};
 use crate::notifications::{self, NotifyArgs};
 use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quota, table};
 
@@ -398,9 +399,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 let setting = v1::AccessSetting::Policy.into();
                 let name = bucket.clone();
                 let wanted = v1::SetBucketAccessRequest { name, setting, policy, ..Default::default() };
-                let links = LinkScope::Folder(format!("/{bucket}/")).watch(&client).await;
+                let effects = SideEffects::of(&client, Change::SetBucketAccess(wanted.clone())).await;
                 client.set_bucket_access(wanted).await?;
-                ended = links.name_ended(&client, context.output).await;
+                ended = effects.name_ended(context.output);
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;
             for warning in crate::policy_warnings::of(&policy) {

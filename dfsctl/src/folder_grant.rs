@@ -1,6 +1,7 @@
 //! `dfsctl share grant`, `revoke` and `grants`: folders that are shared with users and groups.
 
 use admin_json::Dialect;
+use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{Client, DfsError, ErrorCode, v1};
 use dfs_types::Actions;
 use dfsctl_kit::held_revocation;
@@ -10,7 +11,7 @@ use crate::access_level::actions_name;
 use crate::file::address::Address;
 use crate::file::interrupted::quoted;
 use crate::file::not_found::is_directory;
-use crate::lost_links::LinkScope;
+use crate::lost_links::SideEffects;
 use crate::{CliError, Context, format, table};
 
 #[derive(clap::Subcommand, Debug)]
@@ -70,15 +71,25 @@ impl Level {
     }
 }
 
+async fn side_effects(client: &Client, folder: &Address, with: &str, actions: Actions) -> SideEffects {
+    let request = v1::ShareFolderRequest {
+        path: folder.folder(),
+        with: with.to_owned(),
+        actions: actions.bits(),
+        ..Default::default()
+    };
+    SideEffects::of(client, Change::ShareFolder(request)).await
+}
+
 pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Context) -> Result<(), CliError> {
     match command {
         GrantCommand::Grant { folder, with, level } => {
             let folder = Address::parse(&folder)?;
-            let links = LinkScope::Folder(folder.folder()).watch(client).await;
+            let effects = side_effects(client, &folder, &with, level.actions()).await;
             let response = client.share_folder(&folder.folder(), &with, level.actions().bits()).await?;
             let grant = response.grant.unwrap_or_default();
             let mut value = grant_json(&grant);
-            value["ended_links"] = links.name_ended(client, context.output).await;
+            value["ended_links"] = effects.name_ended(context.output);
             if !is_directory(client, &folder).await.unwrap_or(true) {
                 let note = format!("no file is in dfs:/{} yet: what is put there will be shared", grant.path);
                 context.output.note(format::printable(&note));
@@ -90,7 +101,7 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
         }
         GrantCommand::Revoke { folder, with } => {
             let folder = Address::parse(&folder)?;
-            let links = LinkScope::Folder(folder.folder()).watch(client).await;
+            let effects = side_effects(client, &folder, &with, Actions::NONE).await;
             let response = client.share_folder(&folder.folder(), &with, 0).await?;
             let grant = response.grant.unwrap_or_default();
             if !response.changed {
@@ -103,7 +114,7 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
             }
             held_revocation::warn(response.position, context.output);
             let mut value = grant_json(&grant);
-            value["ended_links"] = links.name_ended(client, context.output).await;
+            value["ended_links"] = effects.name_ended(context.output);
             context.output.result(&value, || format::printable(&format!("ended {}", describe(&grant))))
         }
         GrantCommand::Grants { folder } => {

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use admin_json::{Dialect, IamPolicy};
 use clap::Subcommand;
+use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{Client, ErrorCode, IamPolicyOptions, PolicyReach, v1};
 use dfsctl_kit::held_revocation;
 use serde_json::json;
 
-use crate::lost_links::{LinkScope, WatchedLinks};
+use crate::lost_links::SideEffects;
 use crate::{CliError, Context, blocking, format, table, text_file};
 
 /// Write IAM policies, and attach them to users and groups
@@ -78,12 +79,19 @@ pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Result<(), CliEr
             let document = blocking(move || read(&file)).await??;
             let reach = if all_buckets { PolicyReach::AllBuckets } else { PolicyReach::Unchanged };
             let options = IamPolicyOptions { owner: owner.unwrap_or_default(), reach };
-            let links = watch_links(&client, |principal| principal.policies.contains(&name)).await;
+            let request = v1::PutIamPolicyRequest {
+                name: name.clone(),
+                document: document.clone(),
+                owner: options.owner.clone(),
+                all_buckets,
+                ..Default::default()
+            };
+            let effects = SideEffects::of(&client, Change::PutIamPolicy(request)).await;
             let policy = client.put_iam_policy(&name, &document, &options).await?;
             policy.warnings.iter().for_each(|warning| context.output.warning(warning));
             held_revocation::warn(policy.position, context.output);
             let mut value = json!(IamPolicy::new(&policy, Dialect::Dfsctl));
-            value["ended_links"] = links.name_ended(&client, context.output).await;
+            value["ended_links"] = effects.name_ended(context.output);
             context
                 .output
                 .result(&value, || format!("{name} is stored. Its Allows reach {}", reach_of(&policy)))
@@ -174,13 +182,16 @@ async fn attach(
     context: &Context,
 ) -> Result<(), CliError> {
     // A Deny only suspends links, so an attachment ends none.
-    let links = match attached {
-        true => LinkScope::Makers(Vec::new()).watch(client).await,
-        false => watch_links(client, |principal| principal.name == with).await,
+    let detaching = v1::SetAssigneesRequest {
+        policy_name: name.to_owned(),
+        remove_names: vec![with.to_owned()],
+        ..Default::default()
     };
+    let effects =
+        if attached { None } else { Some(SideEffects::of(client, Change::SetAssignees(detaching)).await) };
     let holder = client.attach_iam_policy(name, with, attached).await?;
     held_revocation::warn(holder.position, context.output);
-    let ended = links.name_ended(client, context.output).await;
+    let ended = effects.map_or_else(|| json!([]), |effects| effects.name_ended(context.output));
     let policy = client.iam_policy(name).await?;
     if attached {
         policy.warnings.iter().for_each(|warning| context.output.warning(warning));
@@ -196,17 +207,6 @@ async fn attach(
         true => format!("{name} is attached to {with}. Its Allows reach {}", reach_of(&policy)),
         false => format!("{name} is now detached from {with}"),
     })
-}
-
-/// The links of the chosen users, and of the members of the chosen groups.
-async fn watch_links(client: &Client, is_chosen: impl Fn(&v1::PrincipalInfo) -> bool) -> WatchedLinks {
-    // Who may not list the users may not change a policy, and gets the refusal of that.
-    let all = client.principals().await.unwrap_or_default();
-    let chosen: Vec<_> = all.iter().filter(|one| is_chosen(one)).map(|one| &one.name).collect();
-    let users = all.iter().filter(|one| !one.group);
-    let makers =
-        users.filter(|user| user.groups.iter().chain([&user.name]).any(|name| chosen.contains(&name)));
-    LinkScope::Makers(makers.map(|user| user.name.clone()).collect()).watch(client).await
 }
 
 fn reach_of(policy: &v1::IamPolicyInfo) -> String {

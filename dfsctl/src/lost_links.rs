@@ -1,70 +1,51 @@
-//! Names the links that end because a change takes access from their makers. Some responses have no list of them, and cannot get
-//! one because their released types are `Copy` or `Eq`. Then the links are listed before and after the change.
+//! Names what a change of access ends besides: the links whose makers lose their access, and Denies. The cluster finds both by a
+//! dry run, because some responses are `Copy` or `Eq` in the released SDK, and so cannot get a list of links.
 
-use std::collections::BTreeSet;
-
+use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{Client, v1};
 use serde_json::{Value, json};
 
-use crate::Output;
 use crate::file::folder_links::LinkReport;
 use crate::link::links_json;
+use crate::{Output, format};
 
-pub(crate) enum LinkScope {
-    /// Those of all users below `/bucket/` or one of its folders.
-    Folder(String),
-    /// Those that these users have made.
-    Makers(Vec<String>),
-}
+pub(crate) struct SideEffects(dfs_client::Result<v1::ChangePreview>);
 
-impl LinkScope {
-    /// Call it before the change. An error does not prevent the change, and becomes a warning.
-    pub async fn watch(self, client: &Client) -> WatchedLinks {
-        let mut before = self.links(client).await;
-        if let Ok(links) = &mut before {
-            links.retain(|link| !link.ended || link.suspended);
-        }
-        WatchedLinks { scope: self, before }
+impl SideEffects {
+    /// Call it before the change. An error does not prevent the change, whose own refusal is the one that counts.
+    pub async fn of(client: &Client, change: Change) -> Self {
+        Self(client.preview_change(change).await)
     }
 
-    async fn links(&self, client: &Client) -> dfs_client::Result<Vec<v1::LinkInfo>> {
-        match self {
-            Self::Folder(folder) => client.links_below(folder).await,
-            Self::Makers(users) => {
-                let mut links = Vec::new();
-                for user in users {
-                    links.extend(client.links(user).await?);
-                }
-                Ok(links)
-            }
-        }
+    /// For the announcement of a change.
+    pub fn plan(&self) -> Vec<String> {
+        let Ok(preview) = &self.0 else { return Vec::new() };
+        let mut links = LinkReport::default();
+        links.record(preview.ended_shares.clone().unwrap_or_default());
+        let denies = preview.ended_denies.iter().map(|deny| format!("This will end {}", describe(deny)));
+        denies.chain(links.lines("This will end")).collect()
     }
-}
 
-pub(crate) struct WatchedLinks {
-    scope: LinkScope,
-    before: dfs_client::Result<Vec<v1::LinkInfo>>,
-}
-
-impl WatchedLinks {
-    /// Names those that are gone, and returns them as JSON.
-    pub async fn name_ended(self, client: &Client, output: Output) -> Value {
-        let links = self.gone(client).await.unwrap_or_else(|error| {
-            output.warning(format!("share links may have ended unnamed: {}", error.message));
-            Vec::new()
+    /// Call it after the change. Returns the links as JSON.
+    pub fn name_ended(self, output: Output) -> Value {
+        let preview = self.0.unwrap_or_else(|error| {
+            output.warning(format!("share links and Denies may have ended unnamed: {}", error.message));
+            v1::ChangePreview::default()
         });
-        name(v1::EndedShares { links, ..Default::default() }, output)
+        preview.ended_denies.iter().for_each(|deny| output.note(format!("ended {}", describe(deny))));
+        name(preview.ended_shares.unwrap_or_default(), output)
     }
+}
 
-    async fn gone(self, client: &Client) -> dfs_client::Result<Vec<v1::LinkInfo>> {
-        let mut links = self.before?;
-        if !links.is_empty() {
-            let after = self.scope.links(client).await?;
-            let left: BTreeSet<_> = after.iter().map(|link| &link.link_id).collect();
-            links.retain(|link| !left.contains(&link.link_id));
-        }
-        Ok(links.into_iter().map(|link| v1::LinkInfo { ended: true, suspended: false, ..link }).collect())
-    }
+fn describe(deny: &v1::EndedDeny) -> String {
+    let more = if deny.more_users > 0 { format!(" and {} more", deny.more_users) } else { String::new() };
+    format::printable(&format!(
+        "a Deny of the policy {} for {}{more}: {} on {}",
+        deny.policy_name,
+        deny.users.join(", "),
+        deny.actions.join(", "),
+        deny.resources.join(", ")
+    ))
 }
 
 /// Names the links that a change has ended, and returns them as JSON.

@@ -3,13 +3,14 @@
 use std::path::PathBuf;
 
 use clap::{Subcommand, ValueEnum};
+use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{Client, v1};
 use dfsctl_kit::countdown::Countdown;
 use dfsctl_kit::held_revocation;
 use serde_json::{Value, json};
 
 use crate::key_file::KeyFile;
-use crate::lost_links::LinkScope;
+use crate::lost_links::SideEffects;
 use crate::{CliError, Context, format, invitation, password, quota, table};
 
 /// Make, show, change and remove users
@@ -146,20 +147,8 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
         }
         UserCommand::Show { name } => show(&client, &client.principal(&name).await?, context).await,
         UserCommand::Set { name, role, managed } => {
-            let links = LinkScope::Makers(vec![name.clone()]).watch(&client).await;
-            // No administrator is managed, so the order depends on the direction.
-            let mut user = v1::PrincipalInfo::default();
-            if managed == Some(false) {
-                user = client.set_managed_user(&name, false, None).await?;
-            }
-            if let Some(role) = role {
-                user = client.set_principal(&name, Some(role.into()), None).await?;
-            }
-            if managed == Some(true) {
-                user = client.set_managed_user(&name, true, None).await?;
-            }
-            links.name_ended(&client, context.output).await;
-            show(&client, &user, context).await
+            show(&client, &set(&client, name, role.map(v1::Role::from), managed, context).await?, context)
+                .await
         }
         UserCommand::Disable { name } => {
             let user = client.set_principal(&name, None, Some(true)).await?;
@@ -199,6 +188,29 @@ pub(crate) async fn run(args: UserArgs, context: &Context) -> Result<(), CliErro
         UserCommand::Unlink { name } => show(&client, &client.unlink_identity(&name).await?, context).await,
         UserCommand::Whoami => whoami(&client, context).await,
     }
+}
+
+/// Only the two together need feature level 13.
+async fn set(
+    client: &Client,
+    name: String,
+    role: Option<v1::Role>,
+    managed: Option<bool>,
+    context: &Context,
+) -> Result<v1::PrincipalInfo, CliError> {
+    let Some(role) = role else {
+        return Ok(client.set_managed_user(&name, managed == Some(true), None).await?);
+    };
+    let (effects, user) = if managed.is_some() {
+        let request = v1::SetRightsRequest { name, role: role.into(), managed, ..Default::default() };
+        (SideEffects::of(client, Change::SetRights(request.clone())).await, client.set_rights(request).await?)
+    } else {
+        let request = v1::SetPrincipalRequest { name: name.clone(), role: role.into(), ..Default::default() };
+        let effects = SideEffects::of(client, Change::SetPrincipal(request)).await;
+        (effects, client.set_principal(&name, Some(role), None).await?)
+    };
+    effects.name_ended(context.output);
+    Ok(user)
 }
 
 /// If that fails the user goes again, so that the command can be repeated. Nobody has seen the user's key yet.
@@ -244,14 +256,14 @@ async fn remove(
     countdown: Countdown,
     context: &Context,
 ) -> Result<(), CliError> {
+    let mut effects = None;
     let plan = match client.principal(name).await {
-        Ok(found) if found.group && !found.policies.is_empty() => format!(
-            "This will remove the group {name}, and end what is shared with it. Its members lose the policies {}, so a Deny \
-             in those does not limit them any more.",
-            found.policies.join(", ")
-        ),
         Ok(found) if found.group => {
-            format!("This will remove the group {name}, and end what is shared with it.")
+            let request = v1::RemovePrincipalRequest { name: name.to_owned(), ..Default::default() };
+            let mut lines =
+                effects.insert(SideEffects::of(client, Change::RemovePrincipal(request)).await).plan();
+            lines.insert(0, format!("This will remove the group {name}, and end what is shared with it."));
+            lines.join("\n")
         }
         Ok(_) => {
             format!("This will remove the user {name} with all keys, and end what is shared with that user.")
@@ -264,6 +276,9 @@ async fn remove(
         countdown.announce(context, &plan).await?;
     }
     let done = client.remove_principal(name).await?;
+    if let Some(effects) = effects {
+        effects.name_ended(context.output);
+    }
     held_revocation::warn(done.position, context.output);
     context
         .output
@@ -396,15 +411,7 @@ pub(crate) async fn run_group(args: GroupArgs, context: &Context) -> Result<(), 
         }
         GroupCommand::Join { group, users } => change(&client, &group, &users, true, context).await,
         GroupCommand::Leave { group, users } => change(&client, &group, &users, false, context).await,
-        GroupCommand::Rm { name, countdown } => {
-            // Who may not list the users may not remove a group, and gets the refusal of that.
-            let users = client.principals().await.unwrap_or_default();
-            let members = users.into_iter().filter(|user| user.groups.contains(&name));
-            let links = LinkScope::Makers(members.map(|user| user.name).collect()).watch(&client).await;
-            remove(&client, &name, countdown, context).await?;
-            links.name_ended(&client, context.output).await;
-            Ok(())
-        }
+        GroupCommand::Rm { name, countdown } => remove(&client, &name, countdown, context).await,
     }
 }
 
@@ -416,10 +423,17 @@ async fn change(
     context: &Context,
 ) -> Result<(), CliError> {
     for user in users {
-        let leaving = Vec::from_iter((!member).then(|| user.clone()));
-        let links = LinkScope::Makers(leaving).watch(client).await;
+        let leaving = v1::SetAssigneesRequest {
+            group: group.to_owned(),
+            remove_names: vec![user.clone()],
+            ..Default::default()
+        };
+        let effects =
+            if member { None } else { Some(SideEffects::of(client, Change::SetAssignees(leaving)).await) };
         let done = client.set_membership(group, user, member).await?;
-        links.name_ended(client, context.output).await;
+        if let Some(effects) = effects {
+            effects.name_ended(context.output);
+        }
         held_revocation::warn(done.position, context.output);
     }
     let word = if member { "in the group" } else { "no longer in the group" };

@@ -183,6 +183,7 @@ fn of_buckets(ctx: &Ctx<'_>, found: &mut Settings) -> Result<(), RowError> {
             (Setting::Redundancy, old.policy != new.policy),
             (Setting::Compression, old.compression != new.compression),
             (Setting::Publishing, old.publish != new.publish),
+            (Setting::Acl, old.ignores_public_acls != new.ignores_public_acls),
             (Setting::LinkPolicy, old.link_policy != new.link_policy),
         ];
         note(found, &Subject::Bucket(id), differences);
