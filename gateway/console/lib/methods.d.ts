@@ -39,8 +39,11 @@ declare namespace dfs {
         incomplete: string | null;
       },
     ];
-    PublishPath: [{ path: string }, { cid: string }];
-    UnpublishPath: [{ path: string }, { stillPublished: string[]; more: number; partial: boolean }];
+    PublishPath: [
+      { path: string; hidden?: boolean; keepOld?: boolean },
+      { cid: string; replaced: string[]; leftOut: { count: number; paths: string[] } },
+    ];
+    UnpublishPath: [{ path: string; onlyOld?: boolean }, { stillPublished: string[]; more: number; partial: boolean }];
     BrowseAsOf: [
       { path: string; asOfUnixMs: number; cursor?: string },
       { folders: string[]; files: EarlierFile[]; failed: FileFailure[]; partial: boolean; nextCursor: string },
@@ -88,7 +91,10 @@ declare namespace dfs {
         nextOffset: number | null;
       },
     ];
-    FindCid: [{ path: string }, { cid: string | null; current: boolean }];
+    FindCid: [
+      { path: string },
+      { cid: string | null; current: boolean; old: { cid: string; unixMs: number }[]; hasPublishedFiles: boolean },
+    ];
   }
 }
 

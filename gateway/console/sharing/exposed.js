@@ -62,10 +62,15 @@ function publishedItems({ bucket, publications, rights }) {
   const isInFolder = (path) => parentOf(path).length > 1 && (folders.has(parentOf(path)) || isInFolder(parentOf(path)));
   const items = publications
     .filter(({ path }) => !isInFolder(path))
-    .map(({ path, folder, user, unixMs, current }) => ({
+    .map(({ path, folder, user, unixMs, current, cids }) => ({
       key: path,
       ...place(path),
-      details: [user && ["By ", userText(user)], date(unixMs), !current && "An older version"],
+      details: [
+        user && ["By ", userText(user)],
+        date(unixMs),
+        !current && "An older version",
+        cids > 1 && `${count(cids)} CIDs`,
+      ],
       ending: (rights.manage || rights.publish) && {
         action: "Unpublish",
         of: nameOf(path),

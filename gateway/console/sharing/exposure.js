@@ -16,7 +16,7 @@ const MAX_KEPT_MS = 30_000;
  * @property {dfs.Rights} rights
  * @property {dfs.Bucket} [bucket] Only for those who manage it.
  * @property {dfs.FolderGrant[]} grants
- * @property {dfs.PublicationInfo[]} publications The newest of each path.
+ * @property {(dfs.PublicationInfo & {cids: number})[]} publications The newest of each path, and how many CIDs the path has.
  * @property {string[]} publicPaths One that ends with a slash stands for all below it.
  * @property {Gap[]} gaps
  */
@@ -135,13 +135,16 @@ export async function loadExposure(folder, rights, { recursive, depth }) {
       return [(await call("ListFolderGrants", { path: rights.manage ? `/${name}/` : folder })).grants, ""];
     }),
     survey.list(`Published files in ${place}`, async (page) => {
-      const found = await call("ListPublications", { prefix: folder, page }).catch((error) => {
+      const found = await call("ListPublications", { prefix: folder, page, followRenames: true }).catch((error) => {
         if (rights.manage || !hasCode(error, "permission_denied")) throw error;
       });
       return [found?.publications ?? [], found?.nextPage ?? ""];
     }),
   ]);
   const readable = publications.filter(({ deleted, storedBytes, dataBytes }) => !deleted && storedBytes === dataBytes);
-  const newest = readable.filter(({ path }, index) => path !== readable[index - 1]?.path);
+  const newest = [...Map.groupBy(readable, ({ path }) => path).values()].map((ofPath) => ({
+    ...ofPath[0],
+    cids: new Set(ofPath.map(({ root }) => root)).size,
+  }));
   return { rights, ...ofManager, grants, publications: newest, gaps: survey.gaps };
 }

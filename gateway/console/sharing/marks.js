@@ -10,7 +10,7 @@ import { EVERYONE, granteeName } from "./roles.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @import { Exposure } from "./exposure.js" */
-/** @typedef {{people: Set<string>, link?: boolean, upload?: boolean, published?: boolean, public?: boolean}} Marks */
+/** @typedef {{people: Set<string>, link?: boolean, upload?: boolean, published?: boolean, hasPublished?: boolean, public?: boolean}} Marks */
 
 /** No change feed tells of sharing. */
 const POLL_MS = 60_000;
@@ -37,7 +37,11 @@ function marksByPath(folder, { bucket, grants, publications, publicPaths }, link
     if (!upload) of(path).link = true;
     else if (path.startsWith(folder)) of(path).upload = true;
   }
-  for (const { path } of publications) of(path).published = true;
+  for (const { path } of publications) {
+    of(path).published = true;
+    const slash = path.indexOf("/", folder.length);
+    if (slash >= 0) of(path.slice(0, slash + 1)).hasPublished = true;
+  }
   for (const path of publicPaths) of(path).public = true;
   return found;
 }
@@ -78,6 +82,7 @@ export function useMarks(folder, rights) {
           marks?.link && mark("link", "Has a link"),
           marks?.upload && mark("inbox", "Accepts uploads"),
           marks?.published && mark("cluster", "Published", "warn"),
+          marks?.hasPublished && !marks.published && mark("cluster", "Has published files", "warn"),
           (marks?.public || data?.byPath.get(folder)?.public) && mark("globe", "Public", "warn"),
           isUnsure && mark("warning", "Some shared items here may lack their mark", "plain"),
         ].filter(Boolean);

@@ -1,6 +1,7 @@
 // Publishing on IPFS.
+import { checkbox } from "../admin/fields.js";
 import { call } from "../lib/api.js";
-import { count } from "../lib/format.js";
+import { count, date, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLoad } from "../lib/state.js";
 import { form } from "../ui/forms.js";
@@ -10,8 +11,8 @@ import { isBucket, keepFocus } from "./items.js";
 import { publicUrl } from "./links.js";
 
 /** A folder with all that is in it. Tells the user how it ended. @param {string} path */
-export async function unpublish(path) {
-  const { stillPublished, more, partial } = await call("UnpublishPath", { path });
+export async function unpublish(path, onlyOld = false) {
+  const { stillPublished, more, partial } = await call("UnpublishPath", { path, onlyOld });
   const named = stillPublished.map((other) => other.slice(1)).join(", ");
   const warning = [
     named && `Still published as ${named}${more ? ` and ${count(more)} more` : ""}, with the same content and address.`,
@@ -23,24 +24,56 @@ export async function unpublish(path) {
   else toast("Unpublished");
 }
 
+/** Tells the user what was left out and what has ended. @param {string} path @param {Record<string, string>} choices */
+async function publish(path, { hidden, keepOld }) {
+  const { replaced, leftOut } = await call("PublishPath", { path, hidden: Boolean(hidden), keepOld: Boolean(keepOld) });
+  const more = leftOut.count - leftOut.paths.length;
+  const notes = [
+    leftOut.count > 0 && `Hidden and left out: ${leftOut.paths.join(", ")}${more ? ` and ${count(more)} more` : ""}.`,
+    replaced.length > 0 && `Ended ${plural(replaced.length, "earlier CID")}.`,
+  ].filter(Boolean);
+  if (notes.length > 0) toast(`Published. ${notes.join(" ")}`);
+}
+
 /** @param {string} path */
 const whatOf = (path) =>
-  path.endsWith("/")
-    ? `all files of this ${isBucket(path) ? "bucket" : "folder"}, with its subfolders and hidden files such as .env,`
-    : "this file";
+  path.endsWith("/") ? `the files of this ${isBucket(path) ? "bucket" : "folder"} and its subfolders` : "this file";
+
+/** @param {string} path @param {{cid: string, unixMs: number}[]} old */
+const earlierCids = (path, old) =>
+  old.length > 0 && [
+    notice("warn", `${plural(old.length, "earlier CID still serves", "earlier CIDs still serve")} older content.`),
+    old.map(({ cid, unixMs }) => copyField(`Earlier CID of ${date(unixMs)}`, cid)),
+    form({
+      action: "End earlier CIDs",
+      fields: null,
+      inline: true,
+      submit: () => unpublish(path, true).then(keepFocus),
+    }),
+  ];
 
 /** @param {{path: string}} props */
 export function Publication({ path }) {
+  const isFolder = path.endsWith("/");
   return whenLoaded(
     useLoad(() => call("FindCid", { path }), []),
-    ({ cid, current }) => [
+    ({ cid, current, old, hasPublishedFiles }) => [
       cid && notice(current ? "ok" : "warn", current ? "Published" : "An older version is published."),
+      !cid && hasPublishedFiles && notice("warn", "Files in here are published."),
       html`<p class="muted">Publishing puts ${whatOf(path)} on IPFS, where anyone who knows its address (CID) can read it. Copies that others fetch cannot be taken back.</p>`,
       cid && [copyField("CID", cid), copyField("Gateway address", publicUrl(`/ipfs/${cid}`))],
-      html`<div class="row end">
-      ${cid && form({ action: "Unpublish", fields: null, inline: true, submit: () => unpublish(path).then(keepFocus) })}
-      ${(!cid || !current || path.endsWith("/")) && form({ action: cid ? "Publish again" : "Publish", fields: null, submit: () => call("PublishPath", { path }).then(keepFocus) })}
-    </div>`,
+      earlierCids(path, old),
+      (!cid || !current || isFolder) &&
+        form({
+          action: cid ? "Publish again" : "Publish",
+          fields: [
+            isFolder && checkbox("Include hidden files, such as .env", "hidden"),
+            cid && checkbox("Keep serving the old content under its CID", "keepOld"),
+          ],
+          submit: (choices) => publish(path, choices).then(keepFocus),
+        }),
+      (cid || hasPublishedFiles) &&
+        form({ action: "Unpublish", fields: null, inline: true, submit: () => unpublish(path).then(keepFocus) }),
     ],
   );
 }
