@@ -89,7 +89,7 @@ def a_restore_says_how_cids_come_back(users):
         older = bucket.publish("owner", "p/it's").cid
         cids = [older, *put(bucket, "p/it's"), bucket.publish("owner", "p/").cid]
         assert bucket.rm("owner", "p/").is_done
-        said = bucket.restore("owner", place).said
+        said = bucket.command("owner", "restore" + " -r" * place.endswith("/"), place).said
         expect(users, gone=cids)
         assert all(cid in said for cid in cids), said
         for command in re.findall("`dfsctl (ipfs publish [^`]*)`", said):
@@ -102,7 +102,7 @@ def a_restore_names_the_cids_that_its_deletes_stop(users):
     cids = [*put(bucket, "p/x"), bucket.publish("owner", "p/").cid]
     bucket.mark("owner")
     assert bucket.mv("owner", "p/", "q/").is_done
-    said = bucket.rewind("owner", "/", delete=True).said
+    said = bucket.command("owner", f"restore -r --delete --as-of {bucket.moment}", "/").said
     expect(users, gone=cids)
     assert all(cid in said for cid in cids), said
     for command in re.findall("`dfsctl (ipfs publish [^`]*)`", said):
@@ -176,6 +176,132 @@ def a_pin_of_purged_content_has_failed(users):
     assert file not in users.get("/pins", "owner")
 
 
+def published(users, bucket, place, flags=""):
+    done = users.dfsctl("owner", f"--output json ipfs publish {flags}", bucket.address(place), code=0)
+    return result_of(done)
+
+
+def hidden_files_are_published_only_on_request(users):
+    bucket = Bucket(users, "default")
+    *hidden, shown = put(bucket, "p/.env", "p/.git/a", "p/.git/b", "p/in/.key", "p/x")
+    folder = published(users, bucket, "p/")["cid"]
+    expect(users, served=[shown], gone=hidden)
+    assert ".env" not in users.get(f"/ipfs/{folder}/")
+    said = users.dfsctl("owner", "ipfs publish", bucket.address("p/"), code=0).stderr
+    assert ".env, .git/, in/.key" in said and "--hidden" in said, said
+    users.dfsctl("owner", "get -r", bucket.address("p/"), bucket.home / "p", code=0)
+    added = users.dfsctl("owner", "--output json ipfs add", bucket.home / "p", "--to", bucket.address("q/"), code=0)
+    assert result_of(added)["roots"][0]["cid"] == folder and result_of(added)["hidden_left_out"] == 3
+    refused = users.dfsctl("owner", "ipfs publish", bucket.address("p/in/"))
+    assert refused.returncode and "--hidden" in refused.stderr, refused.stderr
+
+    assert published(users, bucket, "p/", "--hidden")["cid"] != folder
+    until("the hidden files", lambda: all(is_served(users, cid) for cid in hidden), seconds=GONE_SECONDS)
+    assert published(users, bucket, "p/")["cid"] == folder
+    expect(users, served=[shown], gone=hidden)
+
+
+def the_console_leaves_hidden_files_out(users):
+    bucket = Bucket(users, "default")
+    hidden, shown = put(bucket, "p/.env", "p/x")
+    done = users.call("PublishPath", path=bucket.path("p/"))
+    expect(users, served=[shown], gone=[hidden])
+    assert done["leftOut"] == {"count": 1, "paths": [".env"]}, done
+
+
+def a_publishing_bucket_leaves_hidden_files_out(users):
+    """An editor's save through a hidden temporary file is published all the same."""
+    bucket = Bucket(users, "default")
+    put(bucket, "p/x")
+    assert bucket.autopublish("owner").is_done
+    hidden, saved = put(bucket, "p/.env", "p/.git/config"), bucket.new_token()
+    with bucket.mounted("owner", "p/x") as file:
+        file.with_name(".x.tmp").write_text(saved)
+        file.with_name(".x.tmp").rename(file)
+    until("the saved file", lambda: is_served(users, cid_of(saved)), seconds=30)
+    expect(users, gone=hidden)
+
+
+def publishing_again_ends_the_earlier_cids(users):
+    def in_console(bucket, place):
+        return users.call("PublishPath", path=bucket.path(place))["cid"]
+
+    def by_dfsctl(bucket, place):
+        return published(users, bucket, place)["cid"]
+
+    served, gone = [], []
+    for kind, publish in [("default", in_console), ("versioned", by_dfsctl)]:
+        bucket = Bucket(users, kind)
+        *replaced, unchanged = put(bucket, "f", "p/x", "p/y")
+        gone += [*replaced, publish(bucket, "f"), publish(bucket, "p/")]
+        served += [unchanged, *put(bucket, "f", "p/x"), publish(bucket, "f"), publish(bucket, "p/")]
+    expect(users, served=served, gone=gone)
+
+
+def the_console_names_and_ends_cids_that_were_kept(users):
+    bucket = Bucket(users, "versioned")
+    for place, key in [("f", "f"), ("p/", "p/x")]:
+        old = [*put(bucket, key), published(users, bucket, place)["cid"]]
+        new = [*put(bucket, key), published(users, bucket, place, "--keep-old")["cid"]]
+        expect(users, served=old + new)
+        found = users.call("FindCid", path=bucket.path(place))
+        assert (found["cid"], [one["cid"] for one in found["old"]]) == (new[1], [old[1]]), found
+        users.call("UnpublishPath", path=bucket.path(place), onlyOld=True)
+        expect(users, served=new, gone=old)
+
+
+def adding_a_changed_folder_needs_a_choice(users):
+    bucket = Bucket(users, "versioned")
+    (local := bucket.home / "p").mkdir()
+    for name in ["secret", "x"]:
+        (local / name).write_text(bucket.new_token())
+    secret, kept = (cid_of((local / name).read_text()) for name in ["secret", "x"])
+
+    def add(flags="", code=0):
+        return users.dfsctl("owner", f"--quiet ipfs add {flags}", local, "--to", bucket.address("/"), code=code)
+
+    first = add().stdout.strip()
+    (local / "secret").unlink()
+    refused = add(code=None)
+    assert refused.returncode and first in refused.stderr and "--replace" in refused.stderr, refused
+    second = add("--replace").stdout.strip()
+    expect(users, served=[second, kept], gone=[first, secret])
+
+
+def a_renamed_folder_is_published_at_its_new_path(users):
+    for kind in ["default", "versioned"]:
+        bucket = Bucket(users, kind)
+        replaced, _ = put(bucket, "p/in/x", "p/y")
+        first = published(users, bucket, "p/")["cid"]
+        assert bucket.mv("owner", "p/", "to/q/").is_done
+        assert users.call("FindCid", path=bucket.path("to/q/"))["cid"] == first
+        assert users.call("FindCid", path=bucket.path("to/"))["hasPublishedFiles"]
+        assert users.call("FindCid", path=bucket.path("p/"))["cid"] is None
+        for place in ["/", "to/q/"]:
+            listed = result_of(users.dfsctl("owner", "--output json ipfs publications", bucket.address(place), code=0))
+            folders = [(one["path"], one["published_as"]) for one in listed["publications"] if one["folder"]]
+            assert folders == [(bucket.address("to/q/"), bucket.address("p/"))], folders
+        put(bucket, "p/z")
+        assert published(users, bucket, "p/")["replaced"] == []
+        put(bucket, "to/q/in/x")
+        second = published(users, bucket, "to/q/")
+        assert second["replaced"] == [first], second
+        expect(users, served=[second["cid"]], gone=[first, replaced])
+
+
+def a_link_ends_with_its_version(users):
+    bucket, s3 = Bucket(users, "versioned"), users.s3["owner"]
+    urls = []
+    for content in ["draft", "offer"]:
+        version = s3.put_object(Bucket=bucket.name, Key="t/x", Body=content)["VersionId"]
+        assert bucket.link("owner", "x").is_done
+        urls.append(list(bucket.links.values())[-1][1].removesuffix("/x").rstrip("/") + "/x")
+    s3.delete_object(Bucket=bucket.name, Key="t/x", VersionId=version)
+    later = bucket.upload("writer", "x").written["x"]
+    served = [users.get(url) for url in urls]
+    assert served == [later, None], served
+
+
 CASES = {
     case.__name__: case
     for case in [
@@ -189,6 +315,14 @@ CASES = {
         unpublishing_a_file_ends_what_its_backup_has,
         s3_copies_publish_only_what_is_new_to_the_bucket,
         a_pin_of_purged_content_has_failed,
+        hidden_files_are_published_only_on_request,
+        the_console_leaves_hidden_files_out,
+        a_publishing_bucket_leaves_hidden_files_out,
+        publishing_again_ends_the_earlier_cids,
+        the_console_names_and_ends_cids_that_were_kept,
+        adding_a_changed_folder_needs_a_choice,
+        a_renamed_folder_is_published_at_its_new_path,
+        a_link_ends_with_its_version,
     ]
 }
 

@@ -203,7 +203,7 @@ class Bucket:
         return self.command(role, "share rm", place)
 
     def publish(self, role, place):
-        done = self.users.dfsctl(role, "--output json publish", self.address(place))
+        done = self.users.dfsctl(role, "--output json publish --keep-old", self.address(place))
         return Outcome(done.returncode == 0, cid=result_of(done).get("cid", ""))
 
     def add(self, role, folder, names):
@@ -213,7 +213,7 @@ class Bucket:
         for name in names:
             token = self.users.get(f"/b{self.path(folder + name)}", role)
             (local / name).write_text(token or written.setdefault(folder + name, self.new_token()))
-        done = self.users.dfsctl(role, "--output json add", local, "--to", self.address("/"), code=0)
+        done = self.users.dfsctl(role, "--output json add --keep-old", local, "--to", self.address("/"), code=0)
         return Outcome(written=written, cid=result_of(done)["roots"][0]["cid"])
 
     def unpublish(self, role, name):

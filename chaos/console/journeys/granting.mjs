@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { dirname } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import {
   api,
   button,
@@ -410,14 +411,75 @@ await journey({
     );
   },
 
-  async "Publish warns of hidden files, and Unpublish names what keeps the content public"() {
+  async "Publish leaves hidden files out, ends the CID that it replaces, and follows a rename"() {
+    await api(ann, "CreateBucket", { name: "press", policy: { target: 1 } });
+    await putFiles("/press/", { "kit/.env": "a password", "kit/offer.txt": "first offer" });
+    const publish = async (action, ...choices) => {
+      const before = await api(ann, "FindCid", { path: "/press/kit/" });
+      for (const choice of choices) await ann.getByLabel(choice).check();
+      await submit(ann, action);
+      await ann.waitForFunction((old) => {
+        const shown = [...document.querySelectorAll("dialog input[readonly]")];
+        return shown.some(
+          (input) =>
+            input instanceof HTMLInputElement && /\/ipfs\//.test(input.value) && !input.value.endsWith(`/${old}`),
+        );
+      }, before.cid);
+      for (const choice of choices) await ann.getByLabel(choice).uncheck();
+      return ann.getByLabel("Gateway address").inputValue();
+    };
+    /** A gateway remembers for a second that a CID is published. */
+    const ends = async (url) => {
+      for (let tries = 0; tries < 50 && status(url) !== "404"; tries++) await sleep(100);
+      assert.equal(status(url), "404");
+    };
+    await openShare(ann, "press/", "kit");
+    await tab(ann, "Publish").click();
+    const first = await publish("Publish");
+    assert.equal(status(`${first}/.env`), "404");
+    await sees(ann, "Hidden and left out: .env.");
+
+    await putFiles("/press/", { "kit/offer.txt": "second offer" });
+    const second = await publish("Publish again");
+    await ends(`${first}/offer.txt`);
+
+    const third = await publish("Publish again", "Include hidden files", "Keep serving the old content");
+    assert.deepEqual([status(`${second}/offer.txt`), status(`${third}/.env`)], ["200", "200"]);
+    assert.ok(second.endsWith(await ann.getByLabel(/^Earlier CID/).inputValue()));
+    await checkBoth(ann, "earlier-cids");
+    await submit(ann, "End earlier CIDs");
+    await ends(`${second}/offer.txt`);
+    await close(ann);
+
+    await dfsctl("mv", "-r", "-T", "--allow-shared", "dfs://press/kit/", "dfs://press/2026/launch/");
+    await revisit(ann, "files/press/");
+    await markOf(ann, "2026", "Has published files").waitFor();
+    await openShare(ann, "press/2026/", "launch");
+    await tab(ann, "Publish").click();
+    assert.equal(await ann.getByLabel("Gateway address").inputValue(), third);
+    await close(ann);
+    await markOf(ann, "launch", "Published").waitFor();
+    await revisit(ann, "exposed");
+    await end(region(ann, "Published on IPFS"), "Unpublish", "launch");
+    await gone(item(region(ann, "Published on IPFS"), "launch"));
+    await ends(`${third}/offer.txt`);
+  },
+
+  async "Unpublish names what keeps the content public"() {
     await api(ann, "CreateBucket", { name: "twins", policy: { target: 1 } });
-    await putFiles("/twins/", { "site/<b>one.txt": "twin", "site/.env": "hidden", "copy.txt": "twin" });
+    await putFiles("/twins/", { "site/<b>one.txt": "twin", "copy.txt": "twin" });
     await openShare(ann, "twins/", "site");
     await tab(ann, "Publish").click();
-    await sees(dialog(ann), "hidden files such as .env");
     await submit(ann, "Publish");
-    assert.equal(status(`${await ann.getByLabel("Gateway address").inputValue()}/.env`), "200");
+    assert.equal(
+      status(
+        await ann
+          .getByLabel("Gateway address")
+          .inputValue()
+          .then((url) => `${url}/`),
+      ),
+      "200",
+    );
     await close(ann);
 
     const still = "Still published as twins/site/<b>one.txt";
