@@ -13,7 +13,7 @@ use crate::query;
 use crate::rows;
 use crate::rows::feed::FeedEntries;
 use crate::rows::versions::{Newest, Versions};
-use crate::rules::features::{RELEASE_0_10, RELEASE_0_11, RELEASE_0_12};
+use crate::rules::features::{RELEASE_0_10, RELEASE_0_11, RELEASE_0_12, RELEASE_0_13};
 use crate::testing::*;
 
 fn opened(world: &World, bucket: &[u8], key: &str) -> Option<v1::OpenedVersion> {
@@ -162,6 +162,24 @@ fn a_put_a_copy_and_a_rename_inherit_tags_and_acl_as_edits() {
         assert_eq!((current(&case, "a").sealed_tags, case.reads(EVERYONE, "a")), ("web".into(), Ok(())));
     }
     assert_eq!(current(&case, "a").sealed_root, vec![1; 50]);
+}
+
+#[test]
+fn a_rename_takes_its_tags_and_a_conflict_copy_its_deny_from_level_13() {
+    for level in [RELEASE_0_12, RELEASE_0_13] {
+        let mut case = Case::at_level(level);
+        let (ann, bob, photos) = (case.ann, case.bob, case.photos.clone());
+        let copy = "a.conflict-20261226T143005Z-9f3c.txt";
+        case.world.ok(ann, share("photos", bob, Actions::WRITE));
+        case.world.ok(ann, policy(vec![statement(true, bob, "s3:getobject", "photos/a.txt")]));
+        case.world.ok(ann, put_inline(&photos, "tmp", b"draft"));
+        let root = resealed(&case.world, &photos, "tmp", 1)
+            .map(|root| v1::ResealedRoot { sealed_tags: Some("draft".into()), ..root });
+        let Kind::RenameFile(c) = rename(&photos, "tmp", copy) else { unreachable!() };
+        case.world.ok(ann, Kind::RenameFile(v1::RenameFile { root, ..c }));
+        assert_eq!(current(&case, copy).sealed_tags == "draft", level == RELEASE_0_13);
+        assert_eq!(case.reads(bob, copy).is_err(), level == RELEASE_0_13);
+    }
 }
 
 #[test]
