@@ -144,6 +144,37 @@ await journey({
     assert(!isOpen("/b/team/plan.txt"));
   },
 
+  async "the page Shared and the marks show what a policy allows on a condition, or to one user"() {
+    await api(ann, "CreateBucket", { name: "office" });
+    for (const path of ["/office/Plans/a.txt", "/office/Pay/b.txt"]) await store(ann, path, "x");
+    const allow = (Principal, folder, more) => ({
+      Effect: "Allow",
+      Principal,
+      Action: ["s3:GetObject", "s3:DeleteObject"],
+      Resource: `arn:aws:s3:::office/${folder}/*`,
+      ...more,
+    });
+    const Statement = [
+      allow("*", "Plans", { Condition: { IpAddress: { "aws:SourceIp": "127.0.0.0/8" } } }),
+      allow({ AWS: "arn:aws:iam:::user/bob" }, "Pay"),
+    ];
+    const policy = { name: "office", setting: "ACCESS_SETTING_POLICY" };
+    await api(ann, "SetBucketAccess", { ...policy, policy: JSON.stringify({ Statement }) });
+    assert(isOpen("/b/office/Plans/a.txt"));
+    await visit(ann, "exposed");
+    await ann.reload();
+    await sees(region(ann, "Public"), "Read, delete on a condition");
+    await sees(region(ann, "Public"), "depending on aws:SourceIp");
+    await sees(region(ann, "By policies and ACLs"), "Allow in statement 2 of the bucket policy");
+    // A block would not end it.
+    assert.equal(await region(ann, "Public").getByRole("button").count(), 0);
+    await check(ann, "conditional");
+    await visit(ann, "files/office/");
+    await row(ann, "Plans").getByRole("img", { name: "Public: read, delete on a condition" }).waitFor();
+    assert.equal(await row(ann, "Pay").locator(".mark").count(), 0);
+    await api(ann, "SetBucketAccess", policy);
+  },
+
   async "the dialog says when a share link gives away requested files"() {
     await api(ann, "CreateBucket", { name: "jobs" });
     await store(ann, "/jobs/Applications/a.txt", "a");
@@ -152,6 +183,15 @@ await journey({
     await choose(ann, "Applications", "Share");
     await tab(ann, "Request files").click();
     await sees(ann, "Anyone with the share link to jobs can see the files that visitors send to Applications");
+    const inbox = {
+      path: "/jobs/Applications/",
+      lifetimeMs: 0,
+      password: "",
+      maxUses: 0,
+      upload: { maxBytes: 9, maxFiles: 1 },
+    };
+    await assert.rejects(api(ann, "NewLink", inbox), /could read what visitors send/);
+    await ann.getByLabel("Let them read what visitors send").check();
     await submit(ann, "Create upload link");
     await ann.getByLabel("Upload link").waitFor();
     await tab(ann, "Link").click();

@@ -3,17 +3,31 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { lockOf } from "../../../gateway/console/admin/bucket/retention.js";
 import { policyChanges, ruleScope } from "../../../gateway/console/admin/bucket/wording.js";
-import { publicPlaces } from "../../../gateway/console/sharing/public.js";
+import { admittedByRules, publicLabel } from "../../../gateway/console/sharing/public.js";
 
-test("a public bucket is not said to be only readable", () => {
-  const bucket = { name: "b", public: true, permissions: [] };
-  for (const readable of [[], ["/b/"], ["/b/site/"]]) {
-    const roots = publicPlaces(bucket, readable).filter(({ path }) => path === "/b/");
-    assert.equal(roots.length, 1);
-    assert.match(roots[0].details.join(), /uploading or deleting/);
-  }
-  const single = publicPlaces({ ...bucket, public: false }, ["/b/a"]);
-  assert.deepEqual(single, [{ path: "/b/a", details: ["Anyone can read it, by a policy or ACL"] }]);
+const [NO, YES] = ["ACCESS_VERDICT_NO", "ACCESS_VERDICT_YES"];
+const NOTHING = { read: NO, list: NO, write: NO, delete: NO };
+
+test("a mark says what anonymous callers can do, unless they can simply read", () => {
+  assert.equal(publicLabel({ ...NOTHING, read: YES }), "Public");
+  assert.equal(publicLabel({ ...NOTHING, write: YES }), "Public: write");
+  assert.equal(publicLabel({ ...NOTHING, read: "ACCESS_VERDICT_CONDITIONAL" }), "Public: read on a condition");
+});
+
+test("a user is listed for a policy of their own, and not for that of everyone", () => {
+  const reason = (summary) => ({ source: "ACCESS_SOURCE_BUCKET_POLICY", summary });
+  const entry = (kind, name, ...reasons) => ({ ...NOTHING, read: YES, kind: `READER_KIND_${kind}`, name, reasons });
+  const entries = [
+    entry("PUBLIC", "", reason("1")),
+    entry("USER", "bob", reason("1"), reason("2")),
+    entry("USER", "carla", reason("1"), { source: "ACCESS_SOURCE_SHARE", summary: "shared" }),
+    entry("USER", "ann", reason("2"), { source: "ACCESS_SOURCE_OWNER", summary: "owns" }),
+    { ...entry("USER", "denied", reason("2")), read: NO },
+  ];
+  assert.deepEqual(
+    admittedByRules(entries).map(({ name }) => name),
+    ["bob"],
+  );
 });
 
 test("a lock's period is not dropped for lack of a mode", () => {

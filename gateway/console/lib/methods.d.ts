@@ -25,6 +25,7 @@ declare namespace dfs {
         password: string;
         maxUses: number;
         upload?: { maxBytes: number; maxFiles: number };
+        allowShared?: boolean;
         details?: LinkDetails;
       },
       { urlPath: string; expiresUnixMs: number },

@@ -11,8 +11,9 @@ import { loadInventory } from "./inventory.js";
 import { endButton, granteeSymbol, itemList, place } from "./items.js";
 import { linkParts } from "./link-row.js";
 import { allGrants, revoke, setAccess } from "./people.js";
-import { publicPlaces } from "./public.js";
+import { admittedByRules } from "./public.js";
 import { unpublish } from "./publication.js";
+import { entryItem } from "./report.js";
 import { EVERYONE, granteeName, roleName, roleNameOf } from "./roles.js";
 
 /** @import { Exposure, Gap } from "./exposure.js" */
@@ -45,15 +46,28 @@ function closing({ name, permissions }) {
 /** @param {Exposure} exposure @returns {Item[]} */
 function publicItems({ bucket, publicPaths }) {
   if (!bucket) return [];
-  const ending = closing(bucket);
-  return publicPlaces(bucket, publicPaths).map(({ path, details }, index) => ({
+  // As at Amazon, a public access block does not stop a policy that names networks.
+  const ending = !bucket.publicToNetworks && closing(bucket);
+  const controls =
+    !ending && html`<a class="button" href=${href("settings", `/${bucket.name}/`, { tab: "policy" })}>Edit policy</a>`;
+  return publicPaths.map(({ path, access }, index) => ({
+    ...entryItem(access),
     key: path,
     ...place(path),
-    details,
     // A public bucket's own row comes first, and closes all.
-    ending: (!bucket.public || index === 0) && ending,
+    ...((!bucket.public || index === 0) && { ending, controls }),
   }));
 }
+
+/** @param {Exposure} exposure @returns {Item[]} */
+const ruleItems = ({ bucket, report }) =>
+  admittedByRules(report)
+    .map(entryItem)
+    .map((item) => ({
+      ...item,
+      key: `${item.key} ${bucket?.name}`,
+      details: [bucket && place(`/${bucket.name}/`).title, ...(item.details ?? [])],
+    }));
 
 /** The files of a published folder are publications too, and end with it. @param {Exposure} exposure @returns {Item[]} */
 function publishedItems({ bucket, publications, rights }) {
@@ -119,6 +133,7 @@ const AUDIENCES = {
   Links: ["link", "info", "Anyone with the link can download"],
   "File requests": ["inbox", "info", "Anyone with the link can add files"],
   People: ["users", "info", "Users and groups, after logging in"],
+  "By policies and ACLs": ["shield", "info", "Users and groups that a policy or a bucket's ACL lets in"],
   "Suspended links": ["clock", "warn", "These work again if their file comes back as it was"],
   "Ended links": ["clock", "plain", "These no longer work"],
 };
@@ -152,6 +167,7 @@ function kinds({ exposures, links }) {
     Links: linkItems(({ ended, upload }) => !ended && !upload),
     "File requests": linkItems(({ ended, upload }) => !ended && upload),
     People: eachOnce(peopleItems),
+    "By policies and ACLs": eachOnce(ruleItems),
     "Suspended links": linkItems(({ suspended }) => suspended),
     "Ended links": linkItems(({ ended, suspended }) => ended && !suspended),
   };
@@ -166,7 +182,7 @@ function outgoing(inventory) {
   const nothing = emptyState("share", title, "Choose Share on a file or folder to give others access.");
   return [
     cards.length ? cards : html`<div class="card">${nothing}</div>`,
-    html`<small>Not listed: what S3 policies and ACLs allow to logged-in users, presigned URLs, and what others share where you may only view.</small>`,
+    html`<small>Not listed: what the ACLs of single files allow to logged-in users, presigned URLs, and what others share where you may only view.</small>`,
   ];
 }
 

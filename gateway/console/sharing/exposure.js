@@ -10,6 +10,7 @@ const KEPT_PER_LOAD_TIME = 10;
 const MAX_KEPT_MS = 30_000;
 
 /** `cut`: a greater `depth` would find more. @typedef {{text: string, cut: boolean}} Gap */
+/** `whole`: all below it can be read. @typedef {{path: string, access: dfs.AccessEntry, whole: boolean}} PublicPath */
 /** @typedef {{links: dfs.LinkInfo[], terms?: dfs.NewLinkTerms, gaps: Gap[]}} Links */
 /**
  * @typedef {object} Exposure
@@ -17,7 +18,8 @@ const MAX_KEPT_MS = 30_000;
  * @property {dfs.Bucket} [bucket] Only for those who manage it.
  * @property {dfs.FolderGrant[]} grants
  * @property {(dfs.PublicationInfo & {cids: number})[]} publications The newest of each path, and how many CIDs the path has.
- * @property {string[]} publicPaths One that ends with a slash stands for all below it.
+ * @property {PublicPath[]} publicPaths
+ * @property {dfs.AccessEntry[]} report Who has access to the whole bucket. Only for managers, and only if `recursive`.
  * @property {Gap[]} gaps
  */
 
@@ -124,12 +126,20 @@ export async function loadExposure(folder, rights, { recursive, depth }) {
     if (!bucket?.public && !bucket?.publicFiles) return { bucket, publicPaths: [] };
     const publicPaths = await survey.list(`Public files in ${place}`, async (cursor) => {
       const page = await call("ListPublicFiles", { path: folder, recursive, cursor });
-      return [page.paths, page.nextCursor];
+      const found = page.entries.flatMap(({ path, access }) =>
+        access ? [{ path, access, whole: page.paths.includes(path) }] : [],
+      );
+      return [found, page.nextCursor];
     });
     return { bucket, publicPaths };
   };
-  const [ofManager, grants, publications] = await Promise.all([
+  const [ofManager, report, grants, publications] = await Promise.all([
     managed(),
+    survey.list(`Policies and ACLs of ${place}`, async (cursor) => {
+      if (!rights.manage || !recursive) return [[], ""];
+      const page = await call("ExplainAccess", { path: folder, cursor, withoutLinks: true });
+      return [page.entries, page.nextCursor];
+    }),
     survey.list(`Shared folders in ${place}`, async () => {
       if (!rights.manage && !rights.delete) return [[], ""];
       return [(await call("ListFolderGrants", { path: rights.manage ? `/${name}/` : folder })).grants, ""];
@@ -146,5 +156,5 @@ export async function loadExposure(folder, rights, { recursive, depth }) {
     ...ofPath[0],
     cids: new Set(ofPath.map(({ root }) => root)).size,
   }));
-  return { rights, ...ofManager, grants, publications: newest, gaps: survey.gaps };
+  return { rights, ...ofManager, report, grants, publications: newest, gaps: survey.gaps };
 }

@@ -3,7 +3,7 @@ import { account, call, isAdmin } from "../lib/api.js";
 import { bucketOf } from "../lib/route.js";
 import { loadExposure, loadLinks, rightsIn, Survey } from "./exposure.js";
 
-/** Times `depth`. Each costs up to five calls. */
+/** Times `depth`. Each costs up to six calls. */
 const MAX_PLACES = 50;
 const AT_ONCE = 3;
 

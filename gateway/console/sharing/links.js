@@ -72,8 +72,11 @@ function linkForm({ path, isUpload, mayWrite, made }, terms) {
           ${isUpload && checkbox("Ask visitors for their name", "asksName", {}, "What they type is put before the names of their files.")}
         </div>
       </details>`,
+      isUpload &&
+        terms?.uploadReaders !== "UPLOAD_READERS_CHOSEN_USERS" &&
+        checkbox("Let them read what visitors send", "allowShared", { required: true }),
     ],
-    async submit({ days, password, uses, size, files, label, title = "", showsMaker, asksName }) {
+    async submit({ days, password, uses, size, files, label, title = "", showsMaker, asksName, allowShared }) {
       const upload = isUpload ? { maxBytes: Number(size), maxFiles: Number(files) } : undefined;
       const details = {
         label: label.trim(),
@@ -87,6 +90,7 @@ function linkForm({ path, isUpload, mayWrite, made }, terms) {
         password,
         maxUses: Number(uses ?? 0),
         upload,
+        allowShared: Boolean(allowShared),
         details,
       });
       if (mayWrite) await keepFolder(path);

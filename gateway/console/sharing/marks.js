@@ -6,11 +6,12 @@ import { bucketOf } from "../lib/route.js";
 import { sleep, useLoad } from "../lib/state.js";
 import { mark } from "../ui/widgets.js";
 import { covers, loadExposure, recentLinks } from "./exposure.js";
+import { publicLabel } from "./public.js";
 import { EVERYONE, granteeName } from "./roles.js";
 
 /** @import { Children } from "../lib/html.js" */
 /** @import { Exposure } from "./exposure.js" */
-/** @typedef {{people: Set<string>, link?: boolean, upload?: boolean, published?: boolean, hasPublished?: boolean, public?: boolean}} Marks */
+/** @typedef {{people: Set<string>, link?: boolean, upload?: boolean, published?: boolean, hasPublished?: boolean, public?: import("./exposure.js").PublicPath}} Marks */
 
 /** No change feed tells of sharing. */
 const POLL_MS = 60_000;
@@ -42,7 +43,7 @@ function marksByPath(folder, { bucket, grants, publications, publicPaths }, link
     const slash = path.indexOf("/", folder.length);
     if (slash >= 0) of(path.slice(0, slash + 1)).hasPublished = true;
   }
-  for (const path of publicPaths) of(path).public = true;
+  for (const one of publicPaths) of(one.path).public = one;
   return found;
 }
 
@@ -76,6 +77,8 @@ export function useMarks(folder, rights) {
     () =>
       ({ path }) => {
         const marks = data?.byPath.get(path);
+        const above = data?.byPath.get(folder)?.public;
+        const opened = marks?.public ?? (above?.whole && above);
         const isUnsure = path === folder && (Boolean(error) || data?.isComplete === false);
         const all = [
           marks && marks.people.size > 0 && mark("users", sharedWith([...marks.people])),
@@ -83,7 +86,7 @@ export function useMarks(folder, rights) {
           marks?.upload && mark("inbox", "Accepts uploads"),
           marks?.published && mark("cluster", "Published", "warn"),
           marks?.hasPublished && !marks.published && mark("cluster", "Has published files", "warn"),
-          (marks?.public || data?.byPath.get(folder)?.public) && mark("globe", "Public", "warn"),
+          opened && mark("globe", publicLabel(opened.access), "warn"),
           isUnsure && mark("warning", "Some shared items here may lack their mark", "plain"),
         ].filter(Boolean);
         return all.length > 0 ? html`<span class="share-marks">${all}</span>` : null;

@@ -1,11 +1,11 @@
 // Who can read and write a path, and why. `dfsctl access` shows the same call.
 import { call, ignoring } from "../lib/api.js";
-import { capitalized } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { compareNames } from "../lib/order.js";
 import { useLoad } from "../lib/state.js";
 import { userText, whenLoaded } from "../ui/widgets.js";
 import { granteeSymbol, roundIcon, titledList } from "./items.js";
+import { rightsText } from "./public.js";
 import { ALL_USERS, EVERYONE, granteeName } from "./roles.js";
 
 /** The widest come first. @type {dfs.ReaderKind[]} */
@@ -16,13 +16,6 @@ const KINDS = [
   "READER_KIND_GROUP",
   "READER_KIND_USER",
   "READER_KIND_LINK",
-];
-const ACTIONS = /** @type {const} */ (["read", "list", "write", "delete"]);
-/** @type {[dfs.AccessVerdict, string][]} */
-const VERDICTS = [
-  ["ACCESS_VERDICT_YES", ""],
-  ["ACCESS_VERDICT_CONDITIONAL", " on a condition"],
-  ["ACCESS_VERDICT_SOME", " some files"],
 ];
 
 /** Null: the servers are too old. @param {string} path @param {AbortSignal} signal */
@@ -41,15 +34,6 @@ async function load(path, signal) {
 }
 
 /** @param {dfs.AccessEntry} entry */
-function rights(entry) {
-  const parts = VERDICTS.map(([verdict, limit]) => {
-    const actions = ACTIONS.filter((action) => entry[action] === verdict);
-    return actions.length > 0 && actions.join(", ") + limit;
-  });
-  return capitalized(parts.filter(Boolean).join("; ") || "no access");
-}
-
-/** @param {dfs.AccessEntry} entry */
 function who({ kind, name }) {
   if (kind === "READER_KIND_LINK") return { symbol: roundIcon("link"), title: userText(`Link of ${name}`) };
   if (kind === "READER_KIND_IPFS") return { symbol: roundIcon("globe"), title: "Anyone, over IPFS" };
@@ -59,11 +43,11 @@ function who({ kind, name }) {
 }
 
 /** @param {dfs.AccessEntry} entry @returns {import("./items.js").Item} */
-const entryItem = (entry) => ({
+export const entryItem = (entry) => ({
   key: `${entry.kind} ${entry.name} ${entry.linkId}`,
   ...who(entry),
   details: [
-    html`<strong>${rights(entry)}</strong>`,
+    html`<strong>${rightsText(entry)}</strong>`,
     ...entry.reasons.map(({ summary }) => userText(summary)),
     entry.moreReasons && "and more",
   ],

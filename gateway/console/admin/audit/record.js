@@ -75,6 +75,7 @@ const OPERATIONS = new Map(
     SetLifecycle: "Change lifecycle rules",
     SetLink: "Change a link's label or expiry",
     SetLinkPolicy: "Change the rules for links",
+    SetPublicAcls: "Allow or ignore public ACLs",
     SetLock: "Change a file's lock",
     SetMaintenance: "Begin or end a maintenance",
     SetAssignees: "Change the members of a group or the holders of a policy",

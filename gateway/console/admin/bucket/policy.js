@@ -88,7 +88,7 @@ function exposure(bucket) {
   const details = html`<a class="button" href=${href("exposed")}>See what is shared</a>`;
   if (bucket.public) return notice("warn", "This bucket is public: it can be used without logging in.", details);
   if (bucket.publicFiles) return notice("warn", "Single files may be public, through their ACLs.", details);
-  const apart = "That leaves out share links, publications, and what a policy allows to one network.";
+  const apart = "That leaves out share links and publications.";
   return notice("ok", `No policy or ACL makes this bucket public. ${apart}`);
 }
 
