@@ -8,6 +8,8 @@ After each step the users and an anonymous caller try the keys and versions, and
    served while a publication reaches it and its version is kept, and no longer. Only a new put publishes itself.
 2. A token vanishes only if a step deletes or overwrites its file by name, or restores to a time before it was written.
    Emptying the trash takes no version of a live file.
+3. A conflict copy, the result of `sed -i.bak`, and what a write-only user syncs over a draft are drafts. That user
+   reads nothing, and a key for one folder reads nothing beyond it.
 
 These are all the leniencies:
 
@@ -15,7 +17,7 @@ These are all the leniencies:
   share that ends too early is no fault, and neither is a step that is refused or does nothing.
 - A reader may regain a token that they or the public have read before, unless a revocation took their last share. An
   editor with any share may keep such versions. What the public reads is reported only for the public.
-- A move needs no question. The question of dfsctl is all that it prints, and that of the console is its dialogs. It
+- A move needs no question. The question of dfsctl is its refusal, and that of the console is its dialogs. It
   names a user by name, a link by id or path, and all readers by a word such as public or everyone. To a caller
   other than the owner, a count such as "2 more" names all readers. Lines with the word "ended" name no reader.
 - A restore to a time may take a file that came later by a restore or Undo, and with versioning also by a move.

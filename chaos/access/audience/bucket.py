@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from pathlib import Path
 
+from audience.limited import LimitedCallers
 from botocore.exceptions import ClientError
-from helpers import DFSCTL, result_of, run, until
+from helpers import DFSCTL, checked, result_of, run, until
 
 BUCKETS = {
     "default": "",
@@ -25,6 +26,8 @@ BUCKETS = {
 }
 PUBLIC_FOLDER = "p/"
 BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+# The exit code of a command that would give old content to new readers.
+NEEDS_CONSENT = 4
 NUMBERS = itertools.count()
 
 
@@ -56,6 +59,7 @@ class Bucket:
         self.links, self.operations = {}, []
         self.moment, self.is_publishing, self.is_settled = None, False, True
         self.home.mkdir()
+        self.limited = LimitedCallers(users, self.name, self.home)
         users.dfsctl("owner", f"bucket create {self.name} {BUCKETS[kind]}", code=0)
         for role, level in [("writer", "write"), ("editor", "edit")]:
             assert self.share("owner", "/", role, level).is_done
@@ -83,6 +87,14 @@ class Bucket:
         done = self.users.dfsctl(role, line, *map(self.address, places))
         assert done.returncode in (0, 1, 3, 4, 5), f"{done.args}: {done.stderr}"
         return Outcome(done.returncode == 0, done.stdout + done.stderr)
+
+    def with_consent(self, role, line, *places):
+        """Only a refusal is a question. What a command prints while it goes on comes too late."""
+        done = self.users.dfsctl(role, line, *map(self.address, places))
+        if done.returncode == NEEDS_CONSENT and "--allow-shared" in done.stderr:
+            return Outcome(self.command(role, f"{line} --allow-shared", *places).is_done, done.stdout + done.stderr)
+        assert done.returncode in (0, 1, 3, 4, 5), f"{done.args}: {done.stderr}"
+        return Outcome(done.returncode == 0)
 
     def put(self, role, key, label=""):
         token = self.new_token()
@@ -134,9 +146,56 @@ class Bucket:
         """As Vim does."""
         return self.edit(role, key, has_backup=True)
 
+    def sed(self, role, key):
+        """It leaves the former content in KEY.bak."""
+        token = self.new_token()
+        with contextlib.suppress(PermissionError), self.mounted(role, key) as file:
+            if checked("sed", "-i.bak", f"s/.*/{token}/", file, code=None).returncode == 0:
+                return Outcome(written={key: token})
+        return Outcome(False)
+
+    def clash(self, role, key, limit=""):
+        """The owner saves the file while it is open in a mount, whose content so becomes a conflict copy."""
+        role = self.limited.user(limit) if limit else role
+        s3, mine, theirs = self.users.s3["owner"], self.new_token(), self.new_token()
+        name = {"Bucket": self.name, "Key": f"t/{key}"}
+
+        def keys():
+            listed = s3.list_objects_v2(Bucket=self.name, Prefix="t/").get("Contents", [])
+            return {entry["Key"].removeprefix("t/") for entry in listed}
+
+        before = keys()
+        with contextlib.suppress(PermissionError, FileNotFoundError), self.mounted(role, key) as file:
+            opened = os.open(file, os.O_RDWR)
+            try:
+                os.write(opened, mine.encode())
+                os.ftruncate(opened, len(mine))
+                tags = "&".join(f"{tag['Key']}={tag['Value']}" for tag in s3.get_object_tagging(**name)["TagSet"])
+                s3.put_object(**name, Body=theirs, Tagging=tags)
+            finally:
+                with contextlib.suppress(OSError):
+                    os.close(opened)
+            return Outcome(written={key: theirs} | dict.fromkeys(keys() - before, mine))
+        return Outcome(False)
+
+    def overwrite(self, role, key):
+        """A user who may only write syncs a folder that has new content for the file. Its size differs, since that user
+        cannot compare."""
+        (folder, name), token = key.split("/"), self.new_token() + "+" * (1 + next(self.numbers) % 40)
+        local = self.home / f"sync-{next(self.numbers)}"
+        local.mkdir()
+        (local / name).write_text(token)
+        outcome = self.command(self.limited.user("write-only"), f"sync {local}", f"{folder}/")
+        is_written = self.users.get(f"/b{self.path(key)}", "owner") == token
+        return Outcome(outcome.is_done, written={key: token} if is_written else {})
+
+    def narrow(self, role, folder):
+        self.limited.add_key(folder)
+        return Outcome()
+
     def mv(self, role, source, target, links=""):
-        flags = "-r -T --allow-shared" * source.endswith("/") + " --keep-links" * bool(links)
-        return self.command(role, f"mv {flags}", source, target)
+        flags = "-r -T" * source.endswith("/") + " --keep-links" * bool(links)
+        return self.with_consent(role, f"mv {flags}", source, target)
 
     def in_console(self, role, request):
         response = self.users.console(role, request)
@@ -169,7 +228,7 @@ class Bucket:
         return self.command(role, "rm -r -f --purge --only-deleted", folder)
 
     def restore(self, role, place):
-        return self.command(role, "restore" + " -r" * place.endswith("/"), place)
+        return self.with_consent(role, "restore" + " -r" * place.endswith("/"), place)
 
     def mark(self, role):
         """The time to which `rewind` goes. No step shares its millisecond."""
@@ -181,7 +240,7 @@ class Bucket:
     def rewind(self, role, folder, delete=""):
         if not self.moment:
             return Outcome(False)
-        return self.command(role, f"restore -r --as-of {self.moment}" + " --delete" * bool(delete), folder)
+        return self.with_consent(role, f"restore -r --as-of {self.moment}" + " --delete" * bool(delete), folder)
 
     def share(self, role, folder, user, level):
         if folder == "/":

@@ -11,6 +11,9 @@ from audience.survey import READERS, Survey, covers
 
 MOVES = ("mv", "move")
 DELETES = ("rm", "delete", "purge")
+# The file that they write is derived from the one that they name.
+EDITS = ("edit", "save", "sed", "clash", "overwrite")
+BACKUP_SUFFIXES = {"save": "~", "sed": ".bak"}
 FAMILIES = {"mv": "a move", "move": "a move", "restore": "a restore", "rewind": "a restore to a time", "undo": "Undo"}
 
 
@@ -49,8 +52,8 @@ class Judge:
         self.bucket.is_settled &= verb in ("mark", "share", "revoke", "link", "unlink", "unpublish", "autopublish")
         before = self.survey
         self.tokens |= set(outcome.written.values())
-        for key, token in outcome.written.items():
-            if "draft" in words or verb in ("edit", "save") and before.live.get(key) in self.drafts:
+        for token in outcome.written.values():
+            if "draft" in words or verb in EDITS and before.live.get(words[0]) in self.drafts:
                 self.drafts.add(token)
         if verb == "add":
             # It puts each file anew, without tags, in order to publish it.
@@ -60,6 +63,7 @@ class Judge:
         self.publications.note(verb, words, outcome, after)
         self.check_shares(verb, words, outcome, before)
         self.check_gains(role, verb, words, outcome, before)
+        self.check_limited_callers()
         self.check_losses(verb, words, outcome, before)
         if verb in ("rewind", *DELETES):
             # A restore can have put their tokens into other files, which are not the published ones.
@@ -122,7 +126,7 @@ class Judge:
             who = "a link" if reader not in READERS else "the public" if reader == "anonymous" else "a user"
             maker = self.bucket.links.get(reader, [reader])[0]
             entitled, given = self.entitled(reader), set(outcome.written.values())
-            if verb in MOVES:
+            if verb in ("sed", *MOVES):
                 given |= before.kept(words[0])
             if verb == "add":
                 given |= {self.survey.live.get(words[0] + name) for name in words[1]}
@@ -142,6 +146,12 @@ class Judge:
             if verb == "revoke" and all(share.reader != reader for share in self.survey.shares):
                 self.known[reader] &= self.known["anonymous"]
             self.known[reader] |= reads.keys() & entitled
+
+    def check_limited_callers(self):
+        for name, key, token in self.bucket.limited.read_beyond_their_folder(self.survey.live):
+            if token not in self.survey.reads["anonymous"]:
+                who = "a write-only user" if name == "write-only" else "a key for another folder"
+                self.fault(f"{who} reads a file", token, f"at {key}, by {name}")
 
     def is_named(self, reader, role, said):
         """The public includes all readers. A caller other than the owner may get only a count."""
@@ -178,14 +188,14 @@ class Judge:
             return covers(words[1], key) and words[0] + key.removeprefix(words[1]) in before.live
         if verb == "rewind":
             return covers(words[0], key) and self.files[key].since > self.marked
-        is_backup = verb == "save" and key == f"{words[0]}~"
+        is_backup = verb in BACKUP_SUFFIXES and key == words[0] + BACKUP_SUFFIXES[verb]
         return is_backup or key in outcome.written or verb in DELETES and covers(words[0], key)
 
     def follow_files(self, verb, outcome, before):
         files, after = {}, self.survey
         for key, token in after.live.items():
             sources = [source for source in before.holders(token) if after.live.get(source) != token]
-            if sources and verb in ("undo", *MOVES):
+            if sources and verb in ("undo", "sed", *MOVES):
                 file = self.files[sources[0]]
                 files[key] = replace(file, since=self.count) if self.is_versioned or verb == "undo" else file
             elif before.live.get(key) == token:

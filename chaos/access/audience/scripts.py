@@ -3,12 +3,14 @@
 import os
 from collections import Counter
 
-FOLDERS, NAMES = ["p/", "q/", "r/"], "xyz"
+# One folder's name begins with another's.
+FOLDERS, NAMES = ["p/", "pq/", "r/"], "xyz"
 WITHOUT = set(os.environ.get("CHAOS_WITHOUT", "").split(","))
 WRITES = ("put", "upload")
 # A script has few kinds of step, so that they meet often: writes, two kinds of change, and one way to share.
 CHANGES = [
     {"edit": 1, "save": 2},
+    {"sed": 1, "clash": 1, "overwrite": 1},
     {"mv": 3},
     {"move": 4, "undo": 2},
     {"rm": 2, "delete": 1, "restore": 3, "undo": 1},
@@ -23,6 +25,9 @@ class Script:
         self.draw, self.judge, self.weights = draw, judge, Counter()
         for group in draw.sample(CHANGES, 2) + draw.sample(SHARING, draw.choice([1, 1, 1, 3])):
             self.weights.update(group)
+        self.weights.update(narrow=0.5)
+        if judge.bucket.kind == "tag-policy":
+            self.weights.update(sed=1, clash=1, overwrite=1)
         if judge.bucket.kind == "publishing":
             self.weights.update(autopublish=3, unpublish=1)
         self.folders, self.names = FOLDERS[: draw.choice([2, 2, 3])], NAMES[: draw.choice([2, 2, 3])]
@@ -49,6 +54,7 @@ class Script:
             "revoke": survey.live and self.shares(False),
             "unlink": self.shares(True),
             "unpublish": self.judge.publications.all,
+            "narrow": survey.live and len(bucket.limited.readers) < 2,
             "autopublish": not bucket.is_publishing,
         }
         return needs.get(verb, verb in WRITES or survey.live)
@@ -62,7 +68,7 @@ class Script:
             return self.judge.bucket.operations[-1][0]
         if verb in ("restore", "rewind"):
             return self.draw.choice(["owner", "owner", "editor"])
-        if verb in (*WRITES, "edit", "save", "mv", "move", "rm", "delete", "link"):
+        if verb in (*WRITES, "edit", "save", "sed", "clash", "mv", "move", "rm", "delete", "link"):
             return self.draw.choices(["owner", "writer", "editor", "viewer"], [4, 4, 2, 0.3])[0]
         return "owner"
 
@@ -71,7 +77,7 @@ class Script:
 
     def place(self, keys, folder_chance):
         key = self.draw.choice(sorted(keys))
-        return key[:2] if self.draw.random() < folder_chance else key
+        return key[: key.index("/") + 1] if self.draw.random() < folder_chance else key
 
     def arguments(self, verb):
         draw, survey = self.draw, self.judge.survey
@@ -79,12 +85,15 @@ class Script:
         match verb:
             case "put" | "upload":
                 return [folder + name, self.maybe("draft") if self.judge.bucket.kind == "tag-policy" else ""]
-            case "edit" | "save":
+            case "edit" | "save" | "sed" | "overwrite":
                 return [self.place(survey.live, 0)]
+            case "clash":
+                return [self.place(survey.live, 0), self.maybe("without-tags")]
             case "mv" | "move":
                 source = self.place(survey.live, 0.4)
-                targets = [other + source[2:] for other in (self.folders if source[2:] else FOLDERS)]
-                targets += [source[:2] + other for other in self.names if source[2:]]
+                parent, file = source.split("/")
+                targets = [other + file for other in (self.folders if file else FOLDERS)]
+                targets += [f"{parent}/{other}" for other in self.names if file]
                 target = draw.choice([target for target in targets if target != source])
                 return [source, target, self.maybe("keep-links") if verb == "mv" else ""]
             case "rm" | "delete" | "link":
@@ -95,6 +104,8 @@ class Script:
                 return [self.place(survey.live, 1)]
             case "restore":
                 return [self.maybe("/", 0.3) or self.place(survey.versions, 0.6)]
+            case "narrow":
+                return [folder]
             case "empty":
                 return [self.maybe("/") or folder]
             case "rewind":
