@@ -66,18 +66,15 @@ class Contents:
         signed = [*CURL, "--aws-sigv4", "aws:amz:us-east-1:s3", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]
         return [*signed, "--user", f"{keys['AWS_ACCESS_KEY_ID']}:{keys['AWS_SECRET_ACCESS_KEY']}"]
 
-    def in_chunks(self, path: str, chunks: list[bytes]) -> None:
-        """A file of several short chunks, over REST. A put would cut it at 4 MiB, too much for the repository."""
+    def by_hand(self, path: str, data: bytes) -> None:
+        """Over REST, where even a short file gets a chunk."""
         plan, piece = self.programs.cluster / "upload.tmp", self.programs.cluster / "chunk.tmp"
-        begin = {"path": path, "size": sum(map(len, chunks))}
-        upload = self.dfsctl("curl", "-d", json.dumps(begin), "/init_upload")
+        upload = self.dfsctl("curl", "-d", json.dumps({"path": path, "size": len(data)}), "/init_upload")
         plan.write_text(json.dumps(upload))
-        sent = []
-        for index, chunk in enumerate(chunks):
-            piece.write_bytes(chunk)
-            sent.append(self.dfsctl("chunk", "put", f"--plan={plan}", f"--index={index}", str(piece)))
-        self.dfsctl("curl", "-d", json.dumps({"upload_id": upload["upload_id"], "chunks": sent}), "/commit_upload")
-        self.expect(f"dfs:/{path}", b"".join(chunks))
+        piece.write_bytes(data)
+        sent = self.dfsctl("chunk", "put", f"--plan={plan}", "--index=0", str(piece))
+        self.dfsctl("curl", "-d", json.dumps({"upload_id": upload["upload_id"], "chunks": [sent]}), "/commit_upload")
+        self.expect(f"dfs:/{path}", data)
 
     def files(self) -> None:
         """What every release can store."""
@@ -96,7 +93,7 @@ class Contents:
         self.dfsctl("mv", "dfs://files/copy", "dfs://files/renamed")
         self.expect("dfs://files/renamed", data)
         self.show("stat", "dfs://files/copy", code=NOT_FOUND)
-        self.in_chunks("/files/chunks", [content(str(index % 4), 500 + index % 4) for index in range(6)])
+        self.by_hand("/files/by-hand", content("by hand", 500))
 
         self.expect("dfs://files/changed", data, self.put("dfs://files/changed", data))
         self.file("dfs://files/changed", 20)
@@ -284,6 +281,63 @@ class Contents:
         body = f"<WebsiteConfiguration>{index}</WebsiteConfiguration>"
         self.programs.output(*website, "-X", "PUT", "-H", "content-type:", "--data-binary", body)
         self.reads.append((website, self.programs.output(*website)))
+
+    def of_level_12(self, gateway: Any) -> None:
+        """IAM policies of a user, a group and a key, a managed user, a public ACL, and a bucket's dropped trash."""
+
+        def policy(name: str, *statements: tuple[str, str, str]) -> str:
+            keys = ("Effect", "Action", "Resource")
+            listed = [(effect, action, f"arn:aws:s3:::{resource}") for effect, action, resource in statements]
+            document = {"Version": "2012-10-17", "Statement": [dict(zip(keys, one, strict=True)) for one in listed]}
+            (self.programs.cluster / f"{name}.json").write_text(json.dumps(document))
+            return f"{name}.json"
+
+        self.dfsctl("bucket", "create", "ruled")
+        data = {key: self.file(f"dfs://ruled/{key}", 40) for key in ["app/a", "app/b", "app/hr/a", "other"]}
+        self.dfsctl("policy", "put", "app", policy("app", ("Allow", "s3:*", "ruled/app/*")))
+        self.dfsctl("policy", "put", "no-hr", policy("no-hr", ("Deny", "s3:*", "ruled/app/hr/*")))
+        self.dfsctl("user", "add", "app", "--managed")
+        self.dfsctl("group", "add", "apps")
+        self.dfsctl("group", "join", "apps", "app")
+        self.dfsctl("policy", "attach", "app", "app")
+        self.dfsctl("policy", "attach", "no-hr", "apps")
+        self.dfsctl("s3key", "create", "app", "--user=app", "--key-file=app.env")
+        only_a = policy("only-a", ("Allow", "s3:GetObject", "ruled/app/a"))
+        self.dfsctl("s3key", "create", "narrow", "--user=app", f"--policy={only_a}", "--key-file=narrow.env")
+        s3 = f"https://{gateway['address']}/ruled"
+        for key_file, readable in [("app.env", ["app/a", "app/b"]), ("narrow.env", ["app/a"])]:
+            for key in data:
+                wanted = data[key] if key in readable else HTTP_ERROR
+                self.reads.append(([*self.signed_curl(key_file), f"{s3}/{key}"], wanted))
+        public = ["-X", "PUT", "-H", "content-type:", "-H", "x-amz-acl: public-read", "--data-binary", "public"]
+        self.programs.output(*self.signed_curl("s3.env"), *public, f"{s3}/public")
+        self.reads += [([*CURL, f"{s3}/public"], b"public"), ([*CURL, f"{s3}/other"], HTTP_ERROR)]
+
+        self.dfsctl("bucket", "create", "dropped")
+        self.put("dfs://dropped/a", content("dropped", 17_000))
+        self.dfsctl("rm", "dfs://dropped/a")
+        self.dfsctl("bucket", "rm", "--purge-trash", "dropped")
+        self.dfsctl("cluster", "default-redundancy", "--copies=3")
+        for words in ["policy ls", "policy show app", "user show app", "cluster default-redundancy"]:
+            self.show(*words.split())
+
+    def before_a_raise(self) -> None:
+        """Writes into a former release's data. They meet the rules of its level in the next release's code."""
+        self.dfsctl("bucket", "create", "unraised")
+        self.file("dfs://unraised/inline", 30)
+        data = content("unraised", 20_000)
+        self.put("dfs://unraised/before/a", b"replaced")
+        self.put("dfs://unraised/before/a", data)
+        self.dfsctl("share", "grant", "dfs://unraised/before/", "bob+guest", "--read")
+        link = self.dfsctl("share", "dfs://unraised/before/", "--expires=never")["url"]
+        self.dfsctl("mv", "-r", "--keep-links", "dfs://unraised/before/", "dfs://unraised/after/")
+        self.expect("dfs://unraised/after/a", data, "--config=bob.toml")
+        self.reads.append(([*CURL, f"{link}/a"], data))
+        self.show("stat", "--versions", "dfs://unraised/after/a")
+        self.expect("dfs://unraised/deleted", b"kept", self.put("dfs://unraised/deleted", b"kept"))
+        self.dfsctl("rm", "dfs://unraised/deleted")
+        self.show("--config=bob.toml", "rm", "dfs://unraised/after/a", code=DENIED)
+        self.show("ls", "-r", "dfs://unraised/")
 
     def imported_users(self, gateway: Any, source: Path, address: str) -> None:
         """Users, keys and a group from an export in MinIO's form. `source` is the s3.env of a server with `address`."""

@@ -54,6 +54,11 @@ def pack(cluster: Path, archive: Path) -> None:
     write_archive(cluster, archive, LEFT_OUT)
 
 
+def write_responses(entries: list[dict], target: Path) -> None:
+    lines = ",\n".join(json.dumps(entry, ensure_ascii=False) for entry in entries)
+    (target / "responses.json").write_text(f"[\n{lines}\n]\n")
+
+
 def record(programs: Programs, sources: Path, first_port: int, target: Path) -> None:
     try:
         start(programs, first_port)
@@ -72,13 +77,14 @@ def record(programs: Programs, sources: Path, first_port: int, target: Path) -> 
                     contents.of_level_11(server)
                     with served.recording(programs, target / served.ARCHIVE) as s3_env:
                         contents.imported_users(server, s3_env, served.FILE)
+                if level >= 12:
+                    contents.of_level_12(server)
                 if level >= 10:
                     contents.of_level_10()
                     unfinished.leave_spool(programs)
                     contents.show("ls", "-r", unfinished.FOLDER)
                 programs.dfsctl("cluster", "backup", "backup")
-        entries = ",\n".join(json.dumps(entry, ensure_ascii=False) for entry in contents.responses())
-        (target / "responses.json").write_text(f"[\n{entries}\n]\n")
+        write_responses(contents.responses(), target)
         interface.write(interface.names(programs, sources), target / "interface.txt")
         # These two leave the files of a crash, and the others those of a clean shutdown.
         programs.dfsctl("dev", "kill", "m3", "n3")

@@ -1,4 +1,4 @@
-"""The folders of a `dfsctl serve` with two disks, as a release left them.
+"""The folders of a `dfsctl serve`, as a release left them: two disks, or five with a code and a metadata disk.
 
     served.py PROGRAMS CLUSTER ARCHIVE    serves them at another path, and then restores from their backup
 
@@ -6,6 +6,7 @@ It uses nothing of CLUSTER. The folders have their own keys, and their own CA, w
 """
 
 import contextlib
+import json
 import os
 import shutil
 import socket
@@ -16,13 +17,16 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from contents import CURL, content
+from contents import CURL, HTTP_ERROR, Contents, content
 from programs import TIMEOUT_SECONDS, Programs, write_archive
 
 ARCHIVE = "serve.tar.xz"
-DISKS = ["a", "b"]
+DISKS, METADATA_DISK = ["a", "b", "c", "d", "e"], "ssd"
 FILE = "dfs://served/chunk"
 FILES = {FILE: content(FILE, 20_000), "dfs://served/inline": b"inline"}
+# Only a server with a metadata disk has these two: the smallest coded file, and a key whose policy allows only that.
+CODED_FILE, CODED = "dfs://served/coded", content("coded", 1 << 20)
+POLICY = {"Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::served/coded"}]}
 ROOT_USER, ROOT_PASSWORD = "root-user", "a-password-for-tests-only"
 
 
@@ -34,9 +38,15 @@ def free_ports() -> dict[str, int]:
         return {name: one.getsockname()[1] for name, one in sockets.items()}
 
 
+def metadata_disk(work: Path) -> Path:
+    return work / METADATA_DISK if (work / METADATA_DISK).is_dir() else work / DISKS[0]
+
+
 def serve_command(ports: dict[str, int], work: Path) -> list[str]:
     options = [f"--{name}-port={port}" for name, port in ports.items()]
-    return ["serve", "--listen=127.0.0.1", *options, *(str(work / disk) for disk in DISKS)]
+    if (work / METADATA_DISK).is_dir():
+        options.append(f"--metadata-disk={work / METADATA_DISK}")
+    return ["serve", "--listen=127.0.0.1", *options, *(str(work / disk) for disk in DISKS if (work / disk).is_dir())]
 
 
 @contextlib.contextmanager
@@ -51,7 +61,7 @@ def serving(folder: Path, work: Path, **variables: str) -> Iterator[tuple[Progra
             while "Ready." not in log.read_text():
                 assert serve.poll() is None and time.monotonic() < deadline, log.read_text()[-3000:]
                 time.sleep(0.1)
-            yield Programs(folder, work / DISKS[0] / "metadata"), f"https://127.0.0.1:{ports['s3']}"
+            yield Programs(folder, metadata_disk(work) / "metadata"), f"https://127.0.0.1:{ports['s3']}"
         finally:
             serve.terminate()
     assert serve.returncode == 0, log.read_text()[-3000:]
@@ -63,6 +73,27 @@ def check_files(programs: Programs, s3: str) -> None:
         assert programs.output("dfsctl", "cat", address) == data, address
         url = address.replace("dfs:/", s3)
         assert programs.output(*signed, "--user", f"{ROOT_USER}:{ROOT_PASSWORD}", url) == data, url
+    work = programs.cluster.parents[1]
+    if (work / METADATA_DISK).is_dir():
+        app = Contents(programs).signed_curl(str(work / "app.env"))
+        assert programs.output(*app, CODED_FILE.replace("dfs:/", s3)) == CODED
+        assert programs.run(*app, FILE.replace("dfs:/", s3)).returncode == HTTP_ERROR
+        assert programs.dfsctl("stat", CODED_FILE)["worst_chunk"]["erasure"]
+
+
+def add_code_and_policy(programs: Programs, work: Path) -> None:
+    programs.dfsctl("cluster", "default-redundancy", "--erasure=2+2")
+    programs.dfsctl("bucket", "set", "served", "--erasure=2+2")
+    programs.dfsctl("put", "-", CODED_FILE, stdin=CODED)
+    deadline = time.monotonic() + TIMEOUT_SECONDS
+    while not (stored := programs.dfsctl("stat", CODED_FILE))["worst_chunk"]["erasure"]:
+        assert time.monotonic() < deadline, stored
+        time.sleep(1)
+    (work / "policy.tmp").write_text(json.dumps(POLICY))
+    programs.dfsctl("policy", "put", "coded", str(work / "policy.tmp"))
+    programs.dfsctl("user", "add", "app", "--managed")
+    programs.dfsctl("policy", "attach", "coded", "app")
+    programs.dfsctl("s3key", "create", "app", "--user=app", f"--key-file={work / 'app.env'}")
 
 
 @contextlib.contextmanager
@@ -70,10 +101,13 @@ def recording(release: Programs, archive: Path) -> Iterator[Path]:
     """Yields the s3.env of the running server, and writes the archive when it has stopped."""
     with tempfile.TemporaryDirectory() as name:
         work = Path(name)
+        for disk in [*DISKS, METADATA_DISK]:
+            (work / disk).mkdir()
         first = {"DFS_ROOT_USER": ROOT_USER, "DFS_ROOT_PASSWORD": ROOT_PASSWORD, "DFS_BUCKETS": "served"}
         with serving(release.folder, work, **first) as (programs, s3):
             for address, data in FILES.items():
                 programs.dfsctl("put", "-", address, stdin=data)
+            add_code_and_policy(programs, work)
             check_files(programs, s3)
             yield programs.cluster / "s3.env"
         write_archive(work, archive, ["serve.log", "*.tmp", "LOG", "LOG.old.*"])
@@ -98,10 +132,12 @@ def check_start(folder: Path, work: Path) -> None:
 
 
 def check_restore(folder: Path, work: Path) -> None:
-    """The first disk had the metadata, and the second has its backup."""
-    shutil.rmtree(work / DISKS[0])
-    (work / DISKS[0]).mkdir()
-    restore = f"--restore={work / DISKS[1]}/metadata/backup"
+    """One disk had the metadata, and another has its backup."""
+    lost = metadata_disk(work)
+    shutil.rmtree(lost)
+    lost.mkdir()
+    (backup,) = work.glob("*/metadata/backup")
+    restore = f"--restore={backup}"
     Programs(folder, work).output("dfsctl", *serve_command(free_ports(), work), restore)
     with serving(folder, work) as (programs, s3):
         check_files(programs, s3)

@@ -32,6 +32,7 @@ pub const DATA: Scenario = Scenario {
     run: data,
     tier: Tier::Mandatory,
     weight: Weight::Busy,
+    time_limit: Scenario::LONG_TIME_LIMIT,
     ..Scenario::DEFAULT
 };
 
@@ -133,7 +134,9 @@ fn proto(_: &Context) -> Result<()> {
 }
 
 fn data(context: &Context) -> Result<()> {
-    for release in releases()? {
+    let unraised =
+        releases()?.into_iter().map(|release| release.join("unraised")).filter(|data| data.is_dir());
+    for release in releases()?.into_iter().chain(unraised) {
         let cluster = Cluster::prepare(&ClusterOptions::default())?;
         let plan = unpack(&release, &cluster)?;
         let ports = reserve_ports(&plan)?;

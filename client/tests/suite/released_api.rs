@@ -23,6 +23,9 @@ mod release_2bbd186;
 #[path = "../../../chaos/released/2c9bb705/api.rs"]
 mod release_2c9bb705;
 #[rustfmt::skip]
+#[path = "../../../chaos/released/341c2507/api.rs"]
+mod release_341c2507;
+#[rustfmt::skip]
 #[path = "../../../chaos/released/7d1a94e7/api.rs"]
 mod release_7d1a94e7;
 #[rustfmt::skip]
@@ -35,7 +38,7 @@ fn the_program_of_every_recorded_release_is_compiled() {
     let mut releases: Vec<_> =
         entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     releases.retain(|name| name.chars().all(|c| c.is_ascii_hexdigit()));
-    assert!(releases.len() >= 5, "{releases:?}");
+    assert!(releases.len() >= 6, "{releases:?}");
     for release in releases {
         let named = include_str!("released_api.rs").contains(&format!("/{release}/api.rs\"]"));
         assert!(named, "run `python3 chaos/released/api.py {release}`, and add its module to this file");
