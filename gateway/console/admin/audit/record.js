@@ -36,6 +36,7 @@ const OPERATIONS = new Map(
     ForbidStrangers: "Forbid or allow public access",
     GetIamPolicy: "Look at a policy",
     GetPrincipal: "Look at a user",
+    ImportIam: "Import users, keys and policies",
     InitUpload: "Begin an upload",
     InviteUser: "Invite a user",
     List: "List a folder",
