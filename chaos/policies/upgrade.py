@@ -3,6 +3,7 @@
 Each seed's callers try to read, write, delete and list everywhere. The decisions must stay the same with the new
 programs, and at the highest feature level. Another `import finish` may change one only to that of MinIO, or
 allow a user what MinIO allows anonymous callers, as the guide says.
+It converts an import of 1.0.0-rc.1 only with a flag.
 """
 
 import os
@@ -12,6 +13,7 @@ from itertools import product
 from pathlib import Path
 from random import Random
 
+import replaced_secret
 from calls import Call
 from draw_move import FINISH_ALL, whole_server
 from helpers import DFSCTL, checked, result_of, until
@@ -49,6 +51,11 @@ def raise_level(cluster: Cluster) -> None:
     until("the highest feature level", is_highest)
 
 
+def upgrade(cluster: Cluster) -> None:
+    cluster.restart(DFSCTL)
+    raise_level(cluster)
+
+
 def run_seed(seed: int) -> None:
     move = whole_server(Random(seed))
     calls = probes(move.callers)
@@ -64,7 +71,13 @@ def run_seed(seed: int) -> None:
         raise_level(cluster)
         assert not (changed := before ^ allowed(cluster, calls)), f"changed by the feature level: {changed}"
 
-        player.take(FINISH_ALL)
+        if not result_of(cluster.dfsctl("policy ls"))["policies"]:
+            refusal = cluster.dfsctl(FINISH_ALL.removeprefix("dfsctl "), code=1)
+            assert "--allow-wider-rights" in refusal.stdout + refusal.stderr, refusal
+            assert not (changed := before ^ allowed(cluster, calls)), f"changed by a refused finish: {changed}"
+            player.take(f"{FINISH_ALL} --allow-wider-rights")
+        else:
+            player.take(FINISH_ALL)
         after, at_minio = allowed(cluster, calls), allowed(minio, calls)
         public = {str(call) for call in calls if str(replace(call, caller="anonymous")) in at_minio}
         changed = (before ^ after) & (after ^ at_minio) - (after & public)
@@ -79,3 +92,6 @@ if __name__ == "__main__":
     raise_loopback()
     for seed in seeds("0..2"):
         run_seed(seed)
+    # Releases without IAM policies have no `mc admin` either.
+    if checked(FORMER, "policy", "--help", code=None).returncode == 0:
+        replaced_secret.check(FORMER, upgrade)

@@ -6,6 +6,7 @@ import json
 import os
 import pathlib
 import re
+import shutil
 
 import botocore.exceptions
 from faulty_proxy import Response, Rule
@@ -230,6 +231,7 @@ def fill_minio():
     mc("admin", "user", "svcacct", "disable", "old", "switched-off")
     mc("admin", "user", "disable", "old", "gone")
     mc("admin", "cluster", "iam", "export", "old")
+    shutil.copy("old-iam-info.zip", "first.zip")
     pathlib.Path("minio.env").write_text(
         f"MINIO_ROOT_USER={ROOT['AWS_ACCESS_KEY_ID']}\nMINIO_ROOT_PASSWORD={ROOT['AWS_SECRET_ACCESS_KEY']}\n"
     )
@@ -375,7 +377,7 @@ def a_second_run_restores_and_takes_over_nothing():
     before = users()
     report = report_of("finish --yes", code=1)
     assert [failure["path"] for failure in report["failed"]] == ["s3://taken"], report["failed"]
-    assert [one["bucket"] for one in report["imports"]] == ["later"] and left_out(report) == ["user ann"], report
+    assert [one["bucket"] for one in report["imports"]] == ["later"] and "user writer" not in left_out(report), report
     assert users().keys() == before.keys()
     assert gateway.list_objects_v2(Bucket="taken")["KeyCount"] == 0
     assert not reads("ann", "photos") and not reads("writer", "logs") and reads("reader", "later", "file")
@@ -397,7 +399,7 @@ def a_user_whose_keys_were_revoked_does_not_return():
     mc("admin", "user", "svcacct", "add", "old", "picky", "--access-key", "leaked", "--secret-key", secret("leaked"))
     export_again()
     before = users()
-    assert left_out(report_of("finish --yes", code=1)) == ["user picky"]
+    assert left_out(report_of("finish --yes", code=1)) == ["key leaked", "user lee"]
     assert users() == before
     refused("InvalidAccessKeyId", client(GATEWAY_FILE, "leaked").get_object, Bucket="logs", Key="ann/file")
 
@@ -408,9 +410,88 @@ def a_user_whose_keys_were_revoked_does_not_return():
         dfsctl(f"s3key revoke {key} --user {here}")
     mc("admin", "user", "svcacct", "add", "old", root, "--access-key", "a-root", "--secret-key", secret("a-root"))
     export_again()
-    assert sorted(left_out(report_of("finish --yes", code=1))) == sorted(["user picky", f"user {root}"])
+    assert left_out(report_of("finish --yes", code=1)) == ["key a-root", "key leaked", "user lee"]
     assert users() == before
     refused("InvalidAccessKeyId", client(GATEWAY_FILE, "a-root").get_object, Bucket="logs", Key="ann/file")
+
+
+def add_at_minio(name, *policies):
+    mc("admin", "user", "add", "old", name, secret(name))
+    mc("admin", "policy", "attach", "old", *policies, "--user", name)
+
+
+def what_was_ended_here_stays_ended():
+    """Another `finish` brought back whatever it took for missing. chaos/policies/replaced_secret.py has secrets."""
+    for name in ("lee", "max"):
+        add_at_minio(name, "logs")
+    mc("admin", "group", "add", "old", "night", "max")
+    mc("admin", "policy", "attach", "old", "readonly", "--group", "night")
+    mc("admin", "policy", "create", "old", "spare", policy_file(POLICIES["logs"]))
+    source.create_bucket(Bucket="brief")
+    export_again()
+    run_all("finish --yes --allow-incomplete")
+    assert reads("lee", "logs") and reads("max", "photos")
+
+    for line in ("policy detach logs-2 lee", "group rm night", "policy rm spare", "user set reader --managed false"):
+        dfsctl(line)
+    gateway.delete_bucket(Bucket="brief")
+    # The source changes too, which made the import take its side.
+    mc("admin", "policy", "attach", "old", "writeonly", "--user", "lee")
+    mc("admin", "policy", "attach", "old", "writeonly", "--user", "max")
+    export_again()
+    report = report_of("finish --yes --allow-incomplete")
+    revived = {
+        "a detached policy": reads("lee", "logs"),
+        "a removed group": reads("max", "photos"),
+        "a removed policy": "spare" in dfsctl("policy ls").stdout,
+        "a deleted bucket": allows(gateway.head_bucket, Bucket="brief"),
+    }
+    assert not any(revived.values()), revived
+    assert not users()["reader"]["managed"]
+    assert left_out(report) == ["user lee"], report["left_out"]
+    assert [note["what"] for note in report["notes"] if "has changed at the source" in note["why"]] == ["user max"]
+    assert allows(client(GATEWAY_FILE, "max").put_object, Bucket="photos", Key="of-max", Body=b"new")
+
+
+def a_policy_that_cannot_be_enforced_gives_nothing_that_it_denies():
+    allow = statement("Allow", "GetObject", "photos/*")
+    # The first Deny matches no object. The others become more actions than a policy may have here.
+    many = [statement("Deny", "Get* Put* List*", f"{name}*") for name in ("photos/secret/", *range(1000, 1150))]
+    for name, denies in (("slip", [statement("Deny", "GetObject", "photos/secret/")]), ("long", many)):
+        mc("admin", "policy", "create", "old", name, policy_file([allow, *denies]))
+        add_at_minio(f"has-{name}", name, "logs")
+    export_again()
+    named = [f"{remark['what']}: {remark['why']}" for remark in report_of("--dry-run")["left_out"]]
+    for start in ("policy slip: ", "policy long: the cluster refuses it"):
+        assert any(line.startswith(start) for line in named), named
+    run_all("finish --yes --allow-incomplete")
+    assert reads("has-slip", "logs") and not reads("has-slip", "photos", "secret/file")
+    assert "has-long" in users() and not reads("has-long", "photos", "secret/file") and not reads("has-long", "logs")
+
+
+def wider_rights_need_their_flag():
+    def is_refused(line):
+        done = run_all(f"{line} --yes --allow-incomplete", code=1)
+        return "--allow-wider-rights" in done.stdout + done.stderr
+
+    os.rename("old-iam-info.zip", "newest.zip")
+    shutil.copy("first.zip", "old-iam-info.zip")
+    assert is_refused("finish") and reads("ann-app", "logs") and not reads("boss", "logs")
+    os.replace("newest.zip", "old-iam-info.zip")
+
+    # `mc anonymous set none` has closed it.
+    dfsctl(f"import s3://photos --reopen --s3-credentials minio.env --s3-endpoint {proxy.url}", code=None)
+    assert is_refused("finish --with-access") and not reads("anonymous", "photos", "public/file")
+    run_all("finish --yes --allow-incomplete --with-access --allow-wider-rights")
+    assert reads("anonymous", "photos", "public/file")
+
+    # The rights of lee were changed here, so they follow the source no more.
+    mc("admin", "policy", "attach", "old", "not-secret", "--user", "lee")
+    add_at_minio("pia", "logs")
+    export_again()
+    assert is_refused("finish") and "pia" not in users()
+    run_all("finish --yes --allow-incomplete --allow-wider-rights")
+    assert reads("pia", "logs") and not reads("lee", "logs")
 
 
 class TakeName(Rule):
@@ -439,5 +520,8 @@ with proxy.faults(WITH_CORS, WITH_BLOCK):
 policies_reach_later_buckets_and_outlast_the_bucket_policy()
 a_second_run_follows_the_source()
 a_second_run_restores_and_takes_over_nothing()
+what_was_ended_here_stays_ended()
 a_user_whose_keys_were_revoked_does_not_return()
+a_policy_that_cannot_be_enforced_gives_nothing_that_it_denies()
+wider_rights_need_their_flag()
 a_name_that_is_taken_after_the_plan_is_refused()

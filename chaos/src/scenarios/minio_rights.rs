@@ -11,8 +11,12 @@ use crate::scenario::{Need, Tier, Weight};
 
 pub const CASES: Scenario = Scenario {
     name: "minio-rights-cases",
-    about: "A fixed script shows each named difference from MinIO, and that policies are otherwise read as MinIO reads them.",
-    run: |_| run(ORACLE, |command| command.arg("cases")),
+    about: "A fixed script shows each named difference from MinIO, and that policies are otherwise read as MinIO reads them. \
+            Another import leaves a secret that was replaced here.",
+    run: |_| {
+        run("policies/replaced_secret.py", |command| command)?;
+        run(ORACLE, |command| command.arg("cases"))
+    },
     tier: Tier::Ci,
     weight: Weight::Busy,
     ..Scenario::DEFAULT

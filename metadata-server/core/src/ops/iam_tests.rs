@@ -15,7 +15,7 @@ use crate::authz::{
     Actions, EVERYONE, S3Action, SessionRequest, Target, Viewer, copies_tags, session_refusal,
 };
 use crate::query;
-use crate::rules::features::{RELEASE_0_11, RELEASE_0_12};
+use crate::rules::features::{RELEASE_0_11, RELEASE_0_12, RELEASE_0_13};
 use crate::testing::*;
 
 const DENIED: ErrorCode = ErrorCode::PermissionDenied;
@@ -640,4 +640,116 @@ fn a_managed_user_does_not_read_its_uploads_by_the_entry_of_their_writer() {
     assert!(team.bob_reads("/photos/in"));
     team.by_admin(managed(bob, None));
     assert!(!team.bob_reads("/photos/in"));
+}
+
+fn policies_of(team: &Team, user: PrincipalId) -> Vec<String> {
+    let row = query::principal(&team.world.kv, user).unwrap().unwrap();
+    row.attachments.into_iter().map(|one| one.name).collect()
+}
+
+fn with_policies(user: PrincipalId, names: &[&str]) -> v1::SetRights {
+    let policies = Some(v1::NameList { names: names.iter().map(|name| (*name).to_owned()).collect() });
+    v1::SetRights { principal_id: user.to_vec().into(), policies, ..Default::default() }
+}
+
+fn import(kind: v1::ImportedKind, entry_id: Bytes, change: v1::ImportedChange) -> Kind {
+    let origin = v1::ImportOrigin { kind: kind.into(), source_name: "there".into(), ..Default::default() };
+    let changes = vec![v1::ImportedChange { origin: Some(origin), entry_id, ..change }];
+    Kind::ImportIam(v1::ImportIam { source: "http://minio".into(), changes })
+}
+
+#[test]
+fn the_rights_of_a_user_are_replaced_as_a_whole_or_not_at_all() {
+    let mut former = team();
+    let unchanged = Kind::SetRights(with_policies(former.bob, &[]));
+    former.world.fails(former.world.admin, unchanged, ErrorCode::FailedPrecondition);
+
+    let mut team = Team::at_level(RELEASE_0_13);
+    let (bob, admin) = (team.bob, team.world.admin);
+    team.group_of_bob();
+    for n in 0..MAX_ATTACHED_POLICIES {
+        team.give(&format!("p{n}"), bob, Vec::new());
+    }
+    team.by_admin(Kind::PutIamPolicy(team.new_policy("new", Vec::new())));
+    let row = |team: &Team| query::principal(&team.world.kv, bob).unwrap().unwrap();
+    let wanted = |policy: &str| {
+        let (role, groups) = (v1::Role::Admin.into(), Some(v1::GroupIds::default()));
+        Kind::SetRights(v1::SetRights { role, groups, ..with_policies(bob, &["p1", policy]) })
+    };
+    let before = row(&team);
+    team.world.fails(bob, wanted("new"), DENIED);
+    team.world.fails(admin, wanted("mistyped"), ErrorCode::NotFound);
+    assert_eq!(row(&team), before);
+    team.by_admin(wanted("new"));
+    assert_eq!((row(&team).role(), row(&team).groups.len()), (v1::Role::Admin, 0));
+    assert_eq!(policies_of(&team, bob), ["p1", "new"]);
+    assert_eq!(
+        row(&team).attachments[0],
+        before.attachments[1],
+        "its position decides what a policy reaches"
+    );
+}
+
+#[test]
+fn an_import_changes_no_user_that_has_changed_since_its_plan() {
+    let mut team = Team::at_level(RELEASE_0_13);
+    let (bob, admin) = (team.bob, team.world.admin);
+    team.give("p", bob, Vec::new());
+    let planned = query::principal(&team.world.kv, bob).unwrap().unwrap().position;
+    let give = |read_position: u64| {
+        let change = v1::ImportedChange {
+            rights: Some(with_policies(bob, &["p"])),
+            read_position,
+            ..Default::default()
+        };
+        import(v1::ImportedKind::User, bob.to_vec().into(), change)
+    };
+    team.by_admin(attach("p", bob, false));
+    team.world.fails(admin, give(planned), ErrorCode::FailedPrecondition);
+    assert!(policies_of(&team, bob).is_empty());
+    team.by_admin(give(u64::MAX));
+    assert_eq!(policies_of(&team, bob), ["p"]);
+
+    // Another user cannot take the place of one that was removed.
+    team.by_admin(Kind::RemovePrincipal(v1::RemovePrincipal { principal_id: bob.to_vec().into() }));
+    let other = import(v1::ImportedKind::User, team.ann.to_vec().into(), v1::ImportedChange::default());
+    team.world.fails(admin, other, ErrorCode::FailedPrecondition);
+    assert!(query::import_origins(&team.world.kv, "http://minio", None, 9).unwrap()[0].1.removed);
+}
+
+#[test]
+fn an_import_replaces_only_a_secret_that_an_import_has_set() {
+    let mut team = Team::at_level(RELEASE_0_13);
+    let (ann, admin, key) = (team.ann, team.world.admin, team.key_with(Vec::new()));
+    let new_secret = || v1::ReplaceS3Key {
+        credential_id: key.clone(),
+        principal_id: ann.to_vec().into(),
+        wrapped_secret: vec![8; 66].into(),
+        imported: Some(v1::ImportedKeyPair {
+            access_key: "key".into(),
+            sealed_secret_key: fresh(),
+            root: false,
+        }),
+        ..Default::default()
+    };
+    let row = |team: &Team| {
+        query::credential(&team.world.kv, CredentialId::from_slice(&key).unwrap()).unwrap().unwrap()
+    };
+    let run = |team: &Team, new: Option<v1::ReplaceS3Key>| {
+        let read_mark = query::secret_mark(&row(team));
+        let change = v1::ImportedChange { key: new, only_secret: true, read_mark, ..Default::default() };
+        import(v1::ImportedKind::Key, key.clone(), change)
+    };
+    let (unrecorded, before) = (run(&team, Some(new_secret())), row(&team));
+    team.world.fails(admin, unrecorded, ErrorCode::FailedPrecondition);
+    team.by_admin(run(&team, None));
+    team.by_admin(run(&team, Some(new_secret())));
+    assert!(row(&team).imported != before.imported && row(&team).restriction == before.restriction);
+
+    team.by_admin(Kind::ReplaceS3Key(new_secret()));
+    // Recording the origin again forgets nothing.
+    team.by_admin(run(&team, None));
+    let reviving = run(&team, Some(new_secret()));
+    team.world.fails(admin, reviving, ErrorCode::FailedPrecondition);
+    assert!(query::import_origins(&team.world.kv, "http://minio", None, 9).unwrap()[0].1.replaced);
 }
