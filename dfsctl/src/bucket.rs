@@ -404,9 +404,6 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 ended = effects.name_ended(context.output);
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;
-            for warning in crate::policy_warnings::of(&policy) {
-                context.output.warning(warning);
-            }
             let text = (!policy.is_empty()).then_some(&policy);
             let value = json!({ "name": bucket, "policy": text, "ended_links": ended });
             context.output.result(&value, || {

@@ -35,7 +35,6 @@ mod notifications;
 #[cfg(test)]
 mod parser_tests;
 mod password;
-mod policy_warnings;
 mod quota;
 mod rule_file;
 mod s3key;
