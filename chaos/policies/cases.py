@@ -28,6 +28,8 @@ SET_UP = f"""
     mc admin user svcacct add ALIAS user-1 --access-key key-1 --secret-key {secret("key-1")} --policy narrow.json
     statement lister Allow Action=s3:ListBucket Resource=*
     mc admin user svcacct add ALIAS user-1 --access-key key-3 --secret-key {secret("key-3")} --policy lister.json
+    statement versions Allow Action=s3:ListBucketVersions Resource=*
+    mc admin user svcacct add ALIAS user-1 --access-key key-4 --secret-key {secret("key-4")} --policy versions.json
     mc admin user svcacct add ALIAS root --access-key key-2 --secret-key {secret("key-2")}
     {EXPORT}
     dfsctl import {ALL}
@@ -50,7 +52,8 @@ NAMED = [
     Allow Action=s3:* Resource=*
     Deny Action=s3:DeleteObjectVersion Resource=*
     user-1 PutObject plain/user-1/x body=22
-    differs null version: user-1 DeleteObject plain/user-1/x version=null
+    user-1 DeleteObject plain/user-1/x version=null
+    differs null version: user-1 DeleteObjects plain/user-1/x version=null
     user-1 DeleteObject versioned/a/x version=1
     user-1 CopyObject plain/b/x x-amz-copy-source=plain/b/x x-amz-tagging-directive=REPLACE
     """,
@@ -99,8 +102,33 @@ NAMED = [
     """,
     """
     Allow Action=s3:ListBucketVersions Resource=versioned
-    differs version list: key-3 ListObjectVersions versioned/
+    key-3 ListObjectVersions versioned/
     key-3 ListObjectsV2 versioned/
+    """,
+    """
+    Allow Action=s3:ListBucket Resource=versioned
+    key-3 ListObjectVersions versioned/
+    key-4 ListObjectVersions versioned/
+    """,
+    """
+    Allow Action=s3:* Resource=versioned,versioned/*
+    key-4 ListObjectVersions versioned/
+    """,
+    """
+    Allow Action=s3:ListBucket,s3:ListBucketVersions Resource=versioned
+    differs version list: key-4 ListObjectVersions versioned/
+    """,
+    """
+    Allow Action=s3:* Resource=*
+    Deny Action=s3:Abort*,s3:ListMultipartUploadParts,s3:GetObjectLegalHold Resource=locked/*
+    Deny Action=s3:ListAllMyBuckets Resource=*
+    Deny Action=s3:GetBucketTagging Resource=*ed
+    user-1 CreateMultipartUpload locked/top
+    user-1 ListParts locked/top
+    user-1 AbortMultipartUpload locked/top
+    user-1 GetObjectLegalHold locked/a/x
+    differs stricter deny: user-1 ListBuckets /
+    differs stricter deny: user-1 GetBucketTagging locked/
     """,
     """
     Allow Action=s3:* Resource=*
@@ -119,14 +147,15 @@ NAMED = [
     """
     Allow Action=s3:* Resource=*
     Deny Action=s3:ListBucketVersions Resource=versioned
-    differs version list: user-1 ListObjectVersions versioned/
+    differs stricter deny: user-1 ListObjectVersions versioned/
     statement reader Allow Action=s3:GetObject Resource=*
     user-1 AssumeRole / session=session-2 policy=reader
     differs session policy: session-2 GetObject versioned/a/x version=1
     statement hole Allow Action=s3:* Resource=*
     statement hole Deny Action=s3:* Resource=plain/*
     user-1 AssumeRole / session=session-3 policy=hole
-    differs session policy: session-3 ListObjectsV2 plain/
+    session-3 ListObjectsV2 plain/
+    session-3 PutBucketTagging plain/ body=26
     session-3 GetObject plain/a/x version=null
     """,
     """

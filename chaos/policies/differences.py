@@ -107,7 +107,21 @@ def parts(case: Case) -> bool:
         return case.is_more and (case.minio_allows("ListObjectsV2", call.bucket) or is_split_with_listing(case))
     if call.name not in GOES_WITH or not (case.is_more or case.is_less):
         return False
+    if stricter_deny(case) or case.is_more and is_denied_at_aws(case):
+        return False
     return case.minio_allows(GOES_WITH[call.name], call.bucket, call.key) == case.is_more
+
+
+def is_denied_at_aws(case: Case) -> bool:
+    """Whether a policy of the caller denies the call by its own action. `BUCKET/*` names the bucket too."""
+    call, (_, resource), *_ = case.call, *case.needs
+    statements, action = case.witness.accounts.statements(call.caller), call.operation.action
+    resources = [resource] if "/" in resource else [resource, f"{resource}/"]
+    return any("Deny" in case.effects(statements, action, one) for one in resources)
+
+
+def stricter_deny(case: Case) -> bool:
+    return case.is_less and is_denied_at_aws(case)
 
 
 def is_split_with_listing(case: Case) -> bool:
@@ -247,16 +261,15 @@ def anonymous_versions(case: Case) -> bool:
 
 def version_list(case: Case) -> bool:
     call = case.call
-    if call.name != "ListObjectVersions":
+    if call.name != "ListObjectVersions" or not case.is_less:
         return False
-    if not case.is_less:
-        return case.is_more and is_split_with_listing(case)
-    statements = case.witness.accounts.statements(call.caller)
-    return any(
-        "Deny" in case.effects(statements, action, resource)
-        for action in ("ListBucket", "ListBucketVersions")
-        for resource in (call.bucket, f"{call.bucket}/")
-    )
+    accounts = case.witness.accounts
+    statements = accounts.statements(call.caller)
+    resources = (call.bucket, f"{call.bucket}/")
+    if any("Deny" in case.effects(statements, "ListBucket", resource) for resource in resources):
+        return True
+    is_narrowed_key = call.caller.startswith("key") and bool(accounts.narrowing.get(name_of(call.caller)))
+    return is_narrowed_key and not case.minio_allows("ListObjectsV2", call.bucket, call.key)
 
 
 def older_version(case: Case) -> bool:
@@ -268,7 +281,7 @@ def older_version(case: Case) -> bool:
 
 def null_version(case: Case) -> bool:
     call = case.call
-    if call.name not in ("DeleteObject", "DeleteObjects") or call.options.get("version") != "null" or not case.is_more:
+    if call.name != "DeleteObjects" or call.options.get("version") != "null" or not case.is_more:
         return False
     is_versioned = case.witness.ask("root", "GetBucketVersioning", call.bucket).texts("Status")
     # This deletes the object at MinIO, as the cluster has done.
@@ -299,7 +312,7 @@ def session_policy(case: Case) -> bool:
 
 
 def session_allows(case: Case, statements: list[Statement]) -> bool:
-    """As at AWS, but a Deny also denies the action's version form."""
+    """As at AWS, but a Deny also denies the action's version form, and one on `BUCKET/*` the bucket."""
     call, (_, resource), *sources = case.call, *case.needs
     action = call.operation.action
     has_version = bool({"version", "trashed"} & call.options.keys()) or call.name == "ListObjectVersions"
@@ -310,7 +323,8 @@ def session_allows(case: Case, statements: list[Statement]) -> bool:
     needed += ["PutObjectAcl"] if call.options.get("x-amz-acl") == "public-read" else []
     needed += ["BypassGovernanceRetention"] if "x-amz-bypass-governance-retention" in call.options else []
     needs = [*((name, resource) for name in needed), *sources]
-    is_denied = "Deny" in case.effects(statements, plain, resource)
+    resources = [resource] if "/" in resource else [resource, f"{resource}/"]
+    is_denied = any("Deny" in case.effects(statements, name, one) for name in (plain, action) for one in resources)
     return not is_denied and all(case.effects(statements, *need) == {"Allow"} for need in needs)
 
 
@@ -327,11 +341,11 @@ OWNERS_TRASH = "owner's trash"
 DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     # Tags, dates, ?, NotResource and claims are refused.
     "grammar": grammar,
-    # Some operations go with the right to put, get or list.
+    # Some operations are allowed with the right to put, get or list.
     "parts": parts,
     # ListAllMyBuckets adds no bucket, and a public one may be listed in spite of a Deny.
     "bucket list": bucket_list,
-    # ListBuckets is never refused.
+    # Only a Deny refuses ListBuckets.
     "empty bucket list": empty_bucket_list,
     # Whom an Allow lets write there needs no s3:CreateBucket.
     "existing bucket": existing_bucket,
@@ -351,12 +365,14 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     OWNERS_TRASH: owners_trash,
     # admin: actions give nothing.
     "administration": administration,
-    # A Deny of either ListBucket or ListBucketVersions stops it. A key may have one of them, and its user the other.
+    # A Deny of ListBucket stops it. A key and its user may both need ListBucket.
     "version list": version_list,
     # The lock and the tags of an older version are reached only by who may read that version.
     "older version": older_version,
-    # Without versioning, its delete is a plain one.
+    # Without versioning, DeleteObjects takes it for a plain delete.
     "null version": null_version,
+    # A Deny also holds where only AWS would apply it.
+    "stricter deny": stricter_deny,
     # A Deny of setting tags or ACLs also stops an upload or a copy that has them.
     "denied header": denied_header,
     # It is not translated.

@@ -81,10 +81,16 @@ def allow(draw: Random) -> str:
 
 
 def deny(draw: Random) -> str:
+    """A cluster refuses a Deny that has no resource for one of its actions."""
     if draw.random() < 0.2:
-        return f"Deny Action={actions(draw.sample(ON_BUCKETS, 3))} Resource={buckets(draw)}{address(draw)}"
-    names = draw.sample(draw.choice([USUAL, USUAL, ON_OBJECTS, WILDCARDS]), draw.randint(1, 2))
-    return f"Deny Action={actions(names)} Resource={objects(draw)}{address(draw)}"
+        names, resource = draw.sample(ON_BUCKETS, 3), buckets(draw)
+        idle = "" if resource == "*" else "ListAllMyBuckets"
+    else:
+        names = draw.sample(draw.choice([USUAL, USUAL, ON_OBJECTS, WILDCARDS]), draw.randint(1, 2))
+        resource = objects(draw)
+        idle = "" if resource.partition("/")[2] == "*" else "List*"
+    names = [name for name in names if name != idle] or ["ListMultipartUploadParts"]
+    return f"Deny Action={actions(names)} Resource={resource}{address(draw)}"
 
 
 def actions(names: list[str]) -> str:

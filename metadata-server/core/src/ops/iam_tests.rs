@@ -753,3 +753,37 @@ fn an_import_replaces_only_a_secret_that_an_import_has_set() {
     team.world.fails(admin, reviving, ErrorCode::FailedPrecondition);
     assert!(query::import_origins(&team.world.kv, "http://minio", None, 9).unwrap()[0].1.replaced);
 }
+
+/// A Deny of `s3:*` on `BUCKET/*` left the bucket's listing and its lifecycle rules open.
+#[test]
+fn a_deny_on_all_objects_names_the_bucket_from_level_13() {
+    for level in [RELEASE_0_12, RELEASE_0_13] {
+        let mut world = World::at_level(level);
+        let ann = world.user("ann");
+        world.ok(ann, usual_bucket("secret"));
+        let content = Some(document(vec![deny("s3:*", "secret/*")]));
+        let put = v1::PutIamPolicy { name: "closed".into(), content, ..Default::default() };
+        world.ok(world.admin, Kind::PutIamPolicy(put));
+        world.ok(world.admin, attach("closed", ann, true));
+        let lists = query::listing(&world.kv, &world.viewer(ann), "secret", "", S3Action::ListBucket).is_ok();
+        let rules = Kind::SetLifecycle(v1::SetLifecycle { name: "secret".into(), ..Default::default() });
+        let sets_rules = code(&world.command(by_s3(ann, &[], rules))).is_none();
+        assert_eq!([lists, sets_rules], [level == RELEASE_0_12; 2], "level {level}");
+    }
+}
+
+#[test]
+fn stored_policies_of_users_and_keys_are_searched() {
+    let mut team = team();
+    team.give("sound", team.bob, vec![deny("s3:getobject", "photos/hr/*")]);
+    team.give("slip", team.bob, vec![deny("s3:getobject", "photos/hr/")]);
+    team.key_with(vec![deny("s3:getobject", "photos/pay/")]);
+    let find = |statements: &[v1::PolicyStatement], _: Option<&str>| {
+        statements.iter().flat_map(|one| &one.resources).find(|pattern| pattern.ends_with('/')).cloned()
+    };
+    let found = |limit| query::system::search_policies(&team.world.kv, limit, &find).unwrap();
+    let expected =
+        ["the IAM policy \"slip\": photos/hr/", "the policy of the S3 key \"\" of ann: photos/pay/"];
+    assert_eq!(found(9), expected);
+    assert_eq!(found(1), expected[..1]);
+}
