@@ -123,6 +123,15 @@ pub const CONSOLE_SETTINGS: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const CONSOLE_SAVING: Scenario = Scenario {
+    name: "console-saving",
+    about: "A Save that fails changes nothing, and a stale form erases nothing. Links and Denies that a change ends are named first.",
+    run: |_| journey("saving", &small_cluster().chunk_servers(1)),
+    tier: Tier::Ci,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 pub const CONSOLE_HISTORY: Scenario = Scenario {
     name: "console-history",
     about: "An erasure-coded file shows its copies and is proven. A folder is browsed and restored as of a moment.",

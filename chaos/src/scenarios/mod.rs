@@ -194,6 +194,7 @@ pub const SCENARIOS: &[Scenario] = &[
     console::CONSOLE_RECIPIENT,
     console::CONSOLE_RUNNING,
     console::CONSOLE_SETTINGS,
+    console::CONSOLE_SAVING,
     console::CONSOLE_HISTORY,
     containers::COMPOSE_WALK,
     containers::HELM_WALK,

@@ -192,6 +192,8 @@ mod new_reader_tests;
 #[cfg(test)]
 mod policy_tests;
 #[cfg(test)]
+mod precondition_tests;
+#[cfg(test)]
 mod published_data_tests;
 #[cfg(test)]
 mod published_reach_tests;
