@@ -116,7 +116,7 @@ with serving(**MINIO):
 with serving(**MINIO | {"MINIO_ROOT_PASSWORD": "eight sour cherries"}):
     renewed = Holder()
     assert (renewed.ways_in(), revoked.ways_in()) == (ALL, set())
-with serving(**MINIO | {"MINIO_ROOT_USER": "another"}):
+with serving("--allow-weak-password", **MINIO | {"MINIO_ROOT_USER": "another"}):
     assert renewed.ways_in() == ALL and not revoked.logs_in("admin") and "was revoked" in LOG.read_text()
     dfsctl("s3key revoke", "root key")
 
