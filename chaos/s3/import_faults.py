@@ -376,6 +376,12 @@ def a_short_stop():
     assert run_import("finish s3://stop", 1)["locks"]["legal_holds"] == 1, (
         "no lock is missed unless the operator says so"
     )
+    if not IS_MINIO:
+        # With the tags of the first run, the policy would publish `tagged`.
+        statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::stop/*"}
+        statement["Condition"] = {"StringNotEquals": {"s3:ExistingObjectTag/late": "1"}}
+        source.put_bucket_policy(Bucket="stop", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+        assert "add --recheck" in dfsctl(f"import finish s3://stop --with-access --yes {FLAGS}", code=1).stderr
     report = run_import("finish s3://stop --recheck --yes")
     assert (report["locks"]["legal_holds"], report["not_rechecked"]) == (1, 0), report
     assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags

@@ -86,6 +86,11 @@ impl BucketAccess {
         })
     }
 
+    /// Whether the tags of an object decide who gets it.
+    pub fn depends_on_tags(&self) -> bool {
+        self.policy.to_ascii_lowercase().contains("existingobjecttag")
+    }
+
     /// Adds the bucket's own settings to the counts of its versions.
     pub fn summary(&self, of_versions: AccessSummary) -> AccessSummary {
         AccessSummary {

@@ -140,6 +140,11 @@ impl Importer<'_> {
             self.reporter.warning(MINIO_HIDES);
         }
         if report.not_rechecked > 0 {
+            if access.as_ref().is_some_and(BucketAccess::depends_on_tags) {
+                let message = "the import stays open, because the source's policy hides objects by their tags, and those may have \
+                               changed since an earlier run read them";
+                return Err(CliError::failed(message).with_hint("add --recheck, which reads all tags again"));
+            }
             let what = if survey.has_locks && options.no_recheck { "tags and locks" } else { "tags" };
             self.reporter.warning(&format!(
                 "the {what} of {} versions are as an earlier run read them, and this source's listing may not show a \
