@@ -51,13 +51,23 @@ def differences(recorded: Any, today: Any, path: str = "") -> Iterator[str]:
         yield f"{path} was {recorded!r} and is {today!r}"
 
 
+def expected(programs: Programs, entry: dict[str, Any]) -> dict[str, Any]:
+    """One response was an exposure: the key for the prefix `two` read `two-blocks`. unfinished.py uses that key."""
+    key_file, command = programs.cluster / "prefix.env", entry["command"]
+    if "--user" in command and key_file.exists():
+        secret = command[command.index("--user") + 1].split(":")[1]
+        if secret in key_file.read_text() and command[-1].endswith("/two-blocks"):
+            return {"exit": 22}
+    return entry["response"]
+
+
 def main(folder: str, cluster: str, recorded: str) -> None:
     programs = Programs(Path(folder), Path(cluster))
     entries = json.loads(Path(recorded).read_text())
     wrong = []
     for entry in entries:
         today = response(programs, entry["command"])
-        for difference in differences(entry["response"], today):
+        for difference in differences(expected(programs, entry), today):
             wrong.append(f"{' '.join(entry['command'])}: {difference} {today.get('error', '')}")
     if wrong:
         sys.exit("\n".join(wrong))

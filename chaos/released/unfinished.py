@@ -15,7 +15,18 @@ import sys
 import tempfile
 from pathlib import Path
 
-from contents import BOUND_LINK, CURL, CUT_FILE, CUT_LINES, HTTP_ERROR, NOT_FOUND, UPLOAD_LINK, content, numbered_lines
+from contents import (
+    BOUND_LINK,
+    CURL,
+    CUT_FILE,
+    CUT_LINES,
+    HTTP_ERROR,
+    NOT_FOUND,
+    UPLOAD_LINK,
+    Contents,
+    content,
+    numbered_lines,
+)
 from programs import Programs
 
 FOLDER = "dfs://mounted/work/"
@@ -103,11 +114,20 @@ def check_cuts(programs: Programs) -> None:
     print("  the cuts by content are the same")
 
 
+def check_prefix_key(programs: Programs) -> None:
+    """The key was made for the prefix `two`, which is a folder."""
+    gateway = next(one for one in programs.dfsctl("dev", "status")["servers"] if one["role"] == "gateway")
+    programs.dfsctl("put", "-", "dfs://files/two/a", stdin=NEW)
+    signed = Contents(programs).signed_curl("prefix.env")
+    assert programs.output(*signed, f"https://{gateway['address']}/files/two/a") == NEW
+
+
 def main(folder: str, cluster: str) -> None:
     programs = Programs(Path(folder), Path(cluster))
     check_export(programs)
     check_commit(programs)
     check_upload_link(programs)
+    check_prefix_key(programs)
     if (programs.cluster / BOUND_LINK).exists():
         check_bound_shares(programs)
         check_cuts(programs)
