@@ -6,8 +6,9 @@ use dfs_types::ErrorCode;
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::lists::{self, ListTarget};
-use crate::authz::{EVERYONE, S3Action, Target, policies};
+use crate::authz::{EVERYONE, Rules, S3Action, Target, policies};
 use crate::rights::Operation;
+use crate::rules::features::RELEASE_0_13;
 use crate::rules::forms::{self, Check, invalid};
 use crate::rules::{access_lists, buckets};
 
@@ -46,9 +47,12 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
             rules.policy = c.policy.clone();
         }
         AccessSetting::PublicAccessBlock => {
-            // S3 shows the default of a new bucket as a block, and its owner replaces or deletes that.
-            if !c.block.unwrap_or_default().ignore_lists {
-                access_lists::set_public_acls(ctx, id, true)?;
+            // S3 shows the default of a new bucket as a block, and its owner replaces or deletes that. But an owner who refuses new
+            // public ACLs does not mean to publish the files that have one.
+            let block = c.block.unwrap_or_default();
+            if !block.ignore_lists && ctx.feature_level()? >= RELEASE_0_13 {
+                let were_ignored = Rules(before.clone()).ignores_public_acls(&bucket);
+                access_lists::set_public_acls(ctx, id, !(block.refuse_lists && were_ignored))?;
             }
             rules.block = c.block;
         }

@@ -68,4 +68,32 @@ mod tests {
         world.ok(ann, set("old", false));
         assert_eq!(ignoring(&world), [true, false, false]);
     }
+
+    #[test]
+    fn a_block_that_refuses_public_acls_turns_no_ignored_ones_on() {
+        let mut world = World::at_level(RELEASE_0_12);
+        let (admin, ann) = (world.admin, world.user("ann"));
+        let ignores_after = |world: &mut World, name: &str, refuse_lists, ignore_lists| {
+            let change = v1::SetBucketAccess {
+                name: name.into(),
+                setting: v1::AccessSetting::PublicAccessBlock.into(),
+                block: Some(v1::PublicAccessBlock { refuse_lists, ignore_lists, ..Default::default() }),
+                ..Default::default()
+            };
+            world.ok(ann, Kind::SetBucketAccess(change));
+            ignore_lists || world.bucket(name).ignores_public_acls
+        };
+        world.ok(ann, bucket("old", 3, 0));
+        ignores_after(&mut world, "old", false, true);
+        assert!(!ignores_after(&mut world, "old", true, false), "level 12 stores only the block");
+
+        world.ok(admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+        world.ok(ann, bucket("new", 3, 0));
+        ignores_after(&mut world, "old", false, true);
+        for name in ["old", "new"] {
+            assert!(ignores_after(&mut world, name, true, false), "{name}");
+            assert!(!ignores_after(&mut world, name, false, false), "{name}");
+            assert!(!ignores_after(&mut world, name, true, false), "{name}");
+        }
+    }
 }
