@@ -144,6 +144,16 @@ def a_mirror_makes_files_more_readable_only_with_consent():
             assert reads(standby, bucket)
         assert not exposed, exposed
 
+        # A mirror that exists goes on without the flag: first by its copies alone, then by its checkpoint alone.
+        with tempfile.TemporaryDirectory() as state:
+            again = [DFSCTL, "mirror", "site", "--to=s3://plain", f"--s3-credentials={credentials}"]
+            variables = os.environ | {"XDG_STATE_HOME": state}
+            subprocess.run(again, env=variables, check=True)
+            standby.delete_object(Bucket="plain", Key="pay")
+            subprocess.run(again, env=variables, check=True)
+            assert reads(standby, "plain")
+        assert "--allow-plaintext" in refused(f"mirror site --to s3://plain/other --s3-credentials {credentials}")
+
 
 def a_weak_root_password_needs_consent_once():
     weak = STRONG | {"MINIO_ROOT_PASSWORD": "minioadmin"}

@@ -80,7 +80,7 @@ def mirrored(bucket, files, *options):
 
 def says_what_it_is_and_refuses_nonsense():
     site.run("bucket", "create", "said")
-    said = site.attempt("mirror", "said", *flags()[:-1]).stderr
+    said = site.run("mirror", "said", *flags()[:-1], exits=(2,))["failed"][0]["message"]
     assert "--allow-plaintext" in said and "no fail-back" in said, said
     mirror("said")
     for wrong in [

@@ -148,7 +148,7 @@ fn rate_limits(cluster: &Cluster, seed: u64) -> Result<()> {
 
     let standby = Cluster::start(&coded::options(3).metadata(1).gateways(1))?;
     let credentials = format!("--s3-credentials={}", standby.data_dir().join("s3.env").display());
-    limited(&["mirror", "dfs://slow/first/", "--to=s3://objects", &credentials])?;
+    limited(&["mirror", "dfs://slow/first/", "--to=s3://objects", "--allow-plaintext", &credentials])?;
     let copy = standby.dfsctl(["cat", "dfs://objects/first/a"])?;
     content::check_reader(&copy[..], seed, "put a", 5 * MIB)?;
 

@@ -31,7 +31,7 @@ Examples:
 /// ETag. Missing buckets are created. Files that were written at the destination are never deleted. If the source was
 /// restored, rolled back or emptied, the mirror stops and says why. `dfsctl fail-back` is the way back.
 ///
-/// An S3 server gets the files in plaintext, so it needs --allow-plaintext, and there is no fail-back from it.
+/// An S3 server gets the files in plaintext, so a new mirror needs --allow-plaintext, and there is no fail-back from it.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct MirrorArgs {
@@ -51,7 +51,7 @@ pub(crate) struct MirrorArgs {
     /// Also replace files that were not mirrored from the source
     #[arg(long)]
     overwrite: bool,
-    /// Mirror to an S3 server, although whoever runs it can read the files
+    /// Begin a mirror to an S3 server, although whoever runs it can read the files
     #[arg(long)]
     allow_plaintext: bool,
     /// Mirror into a bucket of the second cluster that is public, or that publishes its files
@@ -129,16 +129,6 @@ pub(crate) async fn run(args: MirrorArgs, context: &Context) -> Result<(), CliEr
         // The source has no limit of its own, because all that is read from it is sent.
         let client = args.s3.open(context.output).await?.with_rate_limit(args.rate.limit());
         let server = S3Destination::new(client, &args.to, &scope)?;
-        if !args.allow_plaintext && !args.dry_run {
-            let message = format!(
-                "{} would get the files in plaintext, and there is no fail-back from it",
-                server.url()
-            );
-            return Err(CliError::usage(message).with_hint(
-                "`dfsctl cluster backup --content` makes an encrypted copy. If the server may read the files, add \
-                 --allow-plaintext",
-            ));
-        }
         let source = context.client().await?;
         return follow(&args, scope, &source, Destination::S3(&server), context).await?.outcome();
     }
@@ -174,6 +164,7 @@ async fn follow(
         delete: args.delete,
         overwrite: args.overwrite,
         allow_shared: args.allow_shared,
+        allow_plaintext: args.allow_plaintext,
         force: args.force,
         dry_run: args.dry_run,
         incremental: args.incremental || args.follow,

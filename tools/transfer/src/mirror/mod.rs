@@ -82,6 +82,8 @@ pub struct MirrorOptions {
     pub overwrite: bool,
     /// Writes into a bucket that is public. The policies that protect files at the source are not mirrored.
     pub allow_shared: bool,
+    /// Begins a mirror to an S3 server, whose operator can read the copies.
+    pub allow_plaintext: bool,
     /// Takes the source as it is, also where that destroys the only copy of a file.
     pub force: bool,
     pub dry_run: bool,
@@ -185,6 +187,7 @@ impl<'a> Mirror<'a> {
         if is_round {
             self.find_folders().await?;
         }
+        self.check_plaintext_consent().await?;
         let transfers = Transfers::new();
         let _shown = self.reporter.follow(&transfers.progress, Some(0));
         let pass = Pass {
@@ -248,6 +251,39 @@ impl<'a> Mirror<'a> {
 
     fn checkpoint(&self, folder: &Address) -> CheckpointFile {
         CheckpointFile::new(self.options.state_dir.as_deref(), self.source.client, self.destination, folder)
+    }
+
+    /// Only a new mirror needs the flag, because a second copy that stops is the greater danger.
+    async fn check_plaintext_consent(&mut self) -> Result<(), CliError> {
+        let Target::S3(server) = self.destination else { return Ok(()) };
+        if self.options.allow_plaintext || self.options.dry_run || self.folders.is_empty() {
+            return Ok(());
+        }
+        self.options.allow_plaintext = self.has_begun().await?;
+        if self.options.allow_plaintext {
+            return Ok(());
+        }
+        // The way out is part of the message, because a mirror that follows prints no hints.
+        Err(CliError::usage(format!(
+            "nothing was copied, because {} would get the files in plaintext, and there is no fail-back from it. `dfsctl cluster \
+             backup --content` makes an encrypted copy. If the server may read the files, add --allow-plaintext",
+            server.url()
+        )))
+    }
+
+    /// Whether one of the folders has a checkpoint, or copies at the destination.
+    async fn has_begun(&self) -> Result<bool, CliError> {
+        if self.folders.iter().any(|folder| folder.checkpoint.exists()) {
+            return Ok(true);
+        }
+        for Folder { address, .. } in &self.folders {
+            if self.destination.find_bucket(&address.bucket).await?.is_some()
+                && self.destination.has_copies(address).await?
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     async fn check_no_recovery(&self) -> Result<(), CliError> {
