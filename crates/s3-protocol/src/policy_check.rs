@@ -73,6 +73,7 @@ pub fn deny_flaw(statements: &[PolicyStatement], bucket: Option<&str>) -> Option
         .filter(|one| has_resource(one, Target::Object, bucket))
         .flat_map(|one| &one.actions)
         .collect();
+    let resources: Vec<String> = denies().flat_map(|one| one.resources.clone()).collect();
     denies().find_map(|statement| {
         let actions: Vec<_> = statement.actions.iter().map(|pattern| named(pattern, bucket)).collect();
         let any_action = |target| actions.iter().flatten().any(|action| action.target == target);
@@ -84,16 +85,21 @@ pub fn deny_flaw(statements: &[PolicyStatement], bucket: Option<&str>) -> Option
                 any_action(Target::Bucket),
             )
         };
+        let bare = statement.resources.iter().find(|one| is_without_objects(one, &resources));
         let of_action = |(pattern, named): (&String, &Vec<&'static KnownAction>)| {
+            let bare = bare.filter(|_| named.iter().any(|action| action.target == Target::Bucket));
             let misses_objects = !statement.conditions.iter().any(|one| needs(one, "s3:prefix"))
                 && named
                     .iter()
                     .any(|action| ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"].contains(&action.name))
-                && !on_objects.contains(&pattern);
+                && (bare.is_some() || !on_objects.contains(&pattern));
             let shown = shown(pattern, named);
             let of_condition = |condition| condition_flaw(condition, shown, named, statement, bucket);
             unmatched(statement, pattern, bucket)
-                .or_else(|| misses_objects.then(|| lacks_resource(shown, Target::Object, bucket)))
+                .or_else(|| {
+                    misses_objects
+                        .then(|| lacks_resource(shown, Target::Object, bare.map(String::as_str).or(bucket)))
+                })
                 .or_else(|| statement.conditions.iter().find_map(of_condition))
         };
         let mut of_actions = statement.actions.iter().zip(&actions).filter(|(_, named)| !named.is_empty());
@@ -159,7 +165,11 @@ pub(crate) fn intended(pattern: &str, all: &[String], is_about_objects: bool) ->
         .fold(&path[..], |path, start| path.trim_start_matches(*start));
     let path = path.trim_start_matches('/');
     let (name, key) = path.split_once('/').map_or((path, None), |(name, key)| (name, Some(key)));
-    let name = if name.contains("${") { name.to_owned() } else { name.trim().to_ascii_lowercase() };
+    let name = if name.contains("${") || may_be_key(name, is_about_objects) {
+        name.to_owned()
+    } else {
+        name.trim().to_ascii_lowercase()
+    };
     let mut meant = match key {
         Some(key) => format!("{name}/{}", key.trim_start_matches('/').trim_start_matches("./")),
         None => name,
@@ -175,26 +185,37 @@ fn is_covered(pattern: &str, all: &[String]) -> bool {
         .any(|one| one == pattern || one.strip_suffix('*').is_some_and(|start| pattern.starts_with(start)))
 }
 
+/// Whether the resource is the name of a bucket, and none of `all` can match an object of it.
+pub(crate) fn is_without_objects(pattern: &str, all: &[String]) -> bool {
+    let start = format!("{pattern}/");
+    let has_objects = |one: &String| {
+        one.starts_with(&start) || one.split_once('*').is_some_and(|(head, _)| start.starts_with(head))
+    };
+    !pattern.contains(['/', '*']) && !all.iter().any(has_objects)
+}
+
+/// A `*` also matches slashes, so `*.PDF` names objects of every bucket.
+fn may_be_key(name: &str, is_about_objects: bool) -> bool {
+    is_about_objects && name.starts_with('*')
+}
+
 /// Whether some bucket can have a name that the start of this resource matches.
-pub(crate) fn names_bucket(pattern: &str) -> bool {
+pub(crate) fn names_bucket(pattern: &str, is_about_objects: bool) -> bool {
     let name = pattern.split('/').next().unwrap_or_default();
     let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b".-*".contains(&byte);
-    !name.is_empty() && (name.contains("${") || name.bytes().all(is_plain)) && !pattern.contains(ARN)
+    !name.is_empty()
+        && (name.contains("${") || may_be_key(name, is_about_objects) || name.bytes().all(is_plain))
+        && !pattern.contains(ARN)
 }
 
 fn resource_flaw(pattern: &str, all: &[String], on_objects: bool, on_buckets: bool) -> Option<String> {
-    let is_bare_bucket = !on_buckets && on_objects && !pattern.contains(['/', '*']);
-    let has_objects = || {
-        let start = format!("{pattern}/");
-        is_covered(&start, all) || all.iter().any(|one| one.starts_with(&start))
-    };
-    let meant = intended(pattern, all, on_objects)
-        .or_else(|| (is_bare_bucket && !has_objects()).then(|| format!("{pattern}/*")));
+    let is_bare_bucket = !on_buckets && on_objects && is_without_objects(pattern, all);
+    let meant = intended(pattern, all, on_objects).or_else(|| is_bare_bucket.then(|| format!("{pattern}/*")));
     match meant {
-        Some(meant) if names_bucket(&meant) => {
+        Some(meant) if names_bucket(&meant, on_objects) => {
             Some(format!("the Deny on {pattern:?} does not protect {meant}: write {ARN}{meant}"))
         }
-        None if names_bucket(pattern) => None,
+        None if names_bucket(pattern, on_objects) => None,
         _ => Some(format!("the Deny on {pattern:?} names no bucket: write each resource as {ARN}BUCKET/KEY")),
     }
 }
@@ -296,6 +317,8 @@ mod tests {
                 ("GetObject|a/*,b", ":b/*"),
                 ("*|b", "acts on objects"),
                 ("Delete*|b", "acts on objects"),
+                ("*|a/*,b", ":b/*"),
+                ("DeleteBucket|*_old", "names no bucket"),
                 ("GetObject|my_bucket/*", "names no bucket"),
                 ("GetObject,ListBucket|b/hr/*", "s3:ListBucket acts on the bucket"),
                 ("List*|b/hr/*", "acts on the bucket"),
@@ -326,7 +349,9 @@ mod tests {
         ] {
             assert_eq!([None, Some("b")].map(|bucket| flaw(text, bucket)), [None, None], "{text}");
         }
-        assert_eq!(flaw("ListBucket|b/*", None), None);
+        for text in ["ListBucket|b/*", "GetObject|*.PDF", "GetObject|*_private/*", "*|a,b,*/hr/*"] {
+            assert_eq!(flaw(text, None), None, "{text}");
+        }
         assert!(flaw("ListBucket|b/*", Some("b")).is_some() && flaw("ListAllMyBuckets|b", None).is_some());
     }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::actions::{Actions, ResourceKind};
 use super::conditions::resolve;
 use super::{Statement, texts};
-use crate::policy_check::{intended, names_bucket};
+use crate::policy_check::{intended, is_without_objects, names_bucket};
 
 pub(super) const ARN: &str = "arn:aws:s3:::";
 
@@ -54,7 +54,7 @@ pub(super) fn patterns(
     let mut repaired = Vec::new();
     for pattern in &patterns {
         let meant = intended(pattern, &patterns, is_about_objects).unwrap_or_else(|| pattern.clone());
-        if !names_bucket(&meant) {
+        if !names_bucket(&meant, is_about_objects) {
             notes.push(format!("the resource {pattern:?} {}, because it names no bucket", super::INEXACT));
             continue;
         }
@@ -62,6 +62,10 @@ pub(super) fn patterns(
             notes.push(
                 statement.inexact(&format!("the resource {pattern:?}, which does not protect {meant},")),
             );
+            // A key can have such a name, and a Deny is never narrowed.
+            if names_bucket(pattern, is_about_objects) && !matches(&meant, pattern) {
+                repaired.push(pattern.clone());
+            }
         }
         repaired.push(meant);
     }
@@ -140,8 +144,9 @@ impl Resources {
         };
         let mut merged = buckets.clone();
         objects.iter().for_each(|object| add(&mut merged, object));
-        // The cluster refuses a Deny of `s3:*` that names no object.
-        let is_accepted = !denies || !objects.is_empty();
+        // The cluster refuses a Deny of `s3:*` that names a bucket and no object of it.
+        let is_accepted = !denies
+            || !(objects.is_empty() || buckets.iter().any(|bucket| is_without_objects(bucket, objects)));
         (is_accepted && buckets.iter().all(adds_no_object) && objects.iter().all(adds_no_bucket))
             .then_some(merged)
     }

@@ -133,6 +133,8 @@ fn a_deny_that_would_protect_nothing_is_widened_or_named() {
         check(&format!("Deny PutObject {slip}"), &["Deny PutObject b/hr/*"], 1);
     }
     check("Deny PutObject b", &[], 1);
+    check("Deny PutObject *_old.PDF", &["Deny PutObject *_old.PDF"], 0);
+    check("Deny PutObject b/a\\*", &["Deny PutObject b/a\\*,b/a/*"], 1);
     check(
         "Deny PutObject b/* Bool aws:SecureTransport False",
         &["Deny PutObject b/* Bool aws:SecureTransport false"],
