@@ -230,7 +230,7 @@ def main():
     podman = Podman(args.work, args.runroot)
     exit_at_signals()
     try:
-        podman.build_images(args.bin, args.base, "1.0.0-rc.2", PROGRAMS)
+        podman.build_images(args.bin, args.base, "1.0.0-rc.3", PROGRAMS)
         podman("network", "create", "--subnet", f"{SUBNET}.0/24", podman.network)
         chunk_servers = 3
         made = subprocess.run(["scripts/k8s-secrets.sh", "init", str(args.work / "keys"), str(chunk_servers)], check=True,

@@ -95,7 +95,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: chunk-server
-          image: "distribute/chunk-server:1.0.0-rc.2"
+          image: "distribute/chunk-server:1.0.0-rc.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

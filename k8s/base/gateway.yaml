@@ -106,7 +106,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: gateway
-          image: "distribute/gateway:1.0.0-rc.2"
+          image: "distribute/gateway:1.0.0-rc.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -113,7 +113,7 @@ spec:
         whenUnsatisfiable: ScheduleAnyway
       containers:
         - name: metadata-server
-          image: "distribute/metadata-server:1.0.0-rc.2"
+          image: "distribute/metadata-server:1.0.0-rc.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

@@ -37,7 +37,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: dfsctl
-          image: "distribute/dfsctl:1.0.0-rc.2"
+          image: "distribute/dfsctl:1.0.0-rc.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false

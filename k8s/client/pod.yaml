@@ -19,7 +19,7 @@ spec:
     seccompProfile: { type: RuntimeDefault }
   containers:
     - name: dfsctl
-      image: distribute/dfsctl:1.0.0-rc.2
+      image: distribute/dfsctl:1.0.0-rc.3
       imagePullPolicy: IfNotPresent
       # Does nothing until somebody uses it.
       command: [sleep, infinity]

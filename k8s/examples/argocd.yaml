@@ -9,7 +9,7 @@ spec:
   source:
     repoURL: https://git.example/distribute.git
     # A tag or commit of your copy, so that the chart changes only with the images.
-    targetRevision: v1.0.0-rc.2
+    targetRevision: v1.0.0-rc.3
     path: k8s/chart
     helm:
       releaseName: dfs

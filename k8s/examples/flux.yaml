@@ -8,7 +8,7 @@ spec:
   interval: 1h
   url: https://git.example/distribute.git
   # A tag or commit of your copy, so that the chart changes only with the images.
-  ref: { tag: v1.0.0-rc.2 }
+  ref: { tag: v1.0.0-rc.3 }
 ---
 apiVersion: helm.toolkit.fluxcd.io/v2
 kind: HelmRelease

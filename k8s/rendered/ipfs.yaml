@@ -321,7 +321,7 @@ spec:
         envFrom:
         - configMapRef:
             name: gateway-settings
-        image: distribute/gateway:1.0.0-rc.2
+        image: distribute/gateway:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -438,7 +438,7 @@ spec:
         envFrom:
         - configMapRef:
             name: bridge-settings
-        image: distribute/ipfs-bridge:1.0.0-rc.2
+        image: distribute/ipfs-bridge:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -589,7 +589,7 @@ spec:
         envFrom:
         - configMapRef:
             name: chunk-settings
-        image: distribute/chunk-server:1.0.0-rc.2
+        image: distribute/chunk-server:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -759,7 +759,7 @@ spec:
         envFrom:
         - configMapRef:
             name: metadata-settings
-        image: distribute/metadata-server:1.0.0-rc.2
+        image: distribute/metadata-server:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

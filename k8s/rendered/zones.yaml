@@ -245,7 +245,7 @@ spec:
         envFrom:
         - configMapRef:
             name: gateway-settings
-        image: distribute/gateway:1.0.0-rc.2
+        image: distribute/gateway:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:
@@ -388,7 +388,7 @@ spec:
         envFrom:
         - configMapRef:
             name: chunk-settings
-        image: distribute/chunk-server:1.0.0-rc.2
+        image: distribute/chunk-server:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -556,7 +556,7 @@ spec:
         envFrom:
         - configMapRef:
             name: metadata-settings
-        image: distribute/metadata-server:1.0.0-rc.2
+        image: distribute/metadata-server:1.0.0-rc.3
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

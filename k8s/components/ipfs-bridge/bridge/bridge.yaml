@@ -109,7 +109,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: ipfs-bridge
-          image: "distribute/ipfs-bridge:1.0.0-rc.2"
+          image: "distribute/ipfs-bridge:1.0.0-rc.3"
           imagePullPolicy: IfNotPresent
           securityContext:
             allowPrivilegeEscalation: false
