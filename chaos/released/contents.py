@@ -194,7 +194,7 @@ class Contents:
         s3 = f"https://{gateway['address']}"
         self.dfsctl("s3key", "create", "prefix", "--bucket=files", "--prefix=two", "--read", "--key-file=prefix.env")
         limited = self.signed_curl("prefix.env")
-        self.reads.append(([*limited, f"{s3}/files/two-blocks"], content("dfs://files/two-blocks", 66_000)))
+        self.reads.append(([*limited, f"{s3}/files/two-blocks"], HTTP_ERROR))
         self.reads.append(([*limited, f"{s3}/files/empty"], HTTP_ERROR))
 
         self.expect("dfs://files/final", b"final", self.put("dfs://files/final", b"final"))
@@ -310,6 +310,7 @@ class Contents:
                 wanted = data[key] if key in readable else HTTP_ERROR
                 self.reads.append(([*self.signed_curl(key_file), f"{s3}/{key}"], wanted))
         public = ["-X", "PUT", "-H", "content-type:", "-H", "x-amz-acl: public-read", "--data-binary", "public"]
+        self.programs.output(*self.signed_curl("s3.env"), "-X", "DELETE", f"{s3}?publicAccessBlock=")
         self.programs.output(*self.signed_curl("s3.env"), *public, f"{s3}/public")
         self.reads += [([*CURL, f"{s3}/public"], b"public"), ([*CURL, f"{s3}/other"], HTTP_ERROR)]
 
