@@ -377,3 +377,19 @@ fn a_temporary_file_keeps_no_version_if_one_open_has_made_it() {
         assert_eq!(world.head(&photos, "a").unwrap().size, 3);
     }
 }
+
+#[test]
+fn a_save_takes_no_content_from_a_name_whose_versions_may_not_be_deleted() {
+    for (protected, is_kept) in [("photos/logs/*", true), ("photos/*", false)] {
+        let Case { mut world, ann, photos, .. } = Case::at_level(RELEASE_0_13);
+        let v1::HeadRow { file_id, version, .. } = world.head(&photos, "a").unwrap();
+        world.ok(ann, Kind::SetTags(v1::SetTags { file_id, version, sealed_tags: "draft".into() }));
+        world.ok(ann, policy(vec![statement(true, EVERYONE, "s3:deleteobjectversion", protected)]));
+        let writer_id = fresh();
+        let edit = v1::EditFacts { writer_id: writer_id.clone(), ..edit_of(&world, &photos, "logs/x") };
+        world.ok(ann, marked(put_inline(&photos, "logs/x", b"new"), edit));
+        let edit = v1::EditFacts { writer_id, ..edit_of(&world, &photos, "a") };
+        world.ok(ann, marked(rename(&photos, "logs/x", "a"), edit));
+        assert_eq!(world.head(&photos, "logs/x").is_some(), is_kept, "{protected}");
+    }
+}

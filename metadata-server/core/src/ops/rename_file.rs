@@ -208,8 +208,7 @@ fn sees_further(ctx: &Ctx<'_>, bucket: &v1::BucketRow, c: &v1::RenameFile) -> Re
 /// policy or is under a bucket policy that says who may.
 fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, Fault> {
     let for_good = S3Action::DeleteObjectVersion;
-    let purges = AccessRequest::Trash(Wanted::file(bucket, key), for_good);
-    if ctx.viewer().is_some_and(Viewer::has_policies) && !ctx.authorize(purges)?.is_allowed() {
+    if ctx.viewer().is_some_and(Viewer::has_policies) && !may_purge(ctx, bucket, key)? {
         return Ok(true);
     }
     let Some(policy) = access_lists::rules(ctx, bucket)?.policy else { return Ok(false) };
@@ -220,7 +219,12 @@ fn is_guarded(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, 
         return Ok(true);
     }
     let is_named = policy.statements.iter().any(|statement| names(&statement.actions, for_good));
-    Ok(is_named && !ctx.authorize(purges)?.is_allowed())
+    Ok(is_named && !may_purge(ctx, bucket, key)?)
+}
+
+fn may_purge(ctx: &Ctx<'_>, bucket: &v1::BucketRow, key: &str) -> Result<bool, Fault> {
+    let purges = AccessRequest::Trash(Wanted::file(bucket, key), S3Action::DeleteObjectVersion);
+    Ok(ctx.authorize(purges)?.is_allowed())
 }
 
 pub(super) fn compares_tags(policy: &v1::BucketPolicy) -> bool {
@@ -271,9 +275,11 @@ fn write_over(
         ctx.put::<Versions>(&key, &installed);
     }
     published::write_over(ctx, (from, head.version), (file_id, position), &c.to)?;
-    // The history of a temporary file would show the content without the tags that hide it now.
+    // The history of a temporary file would show the content without the tags that hide it now. It stays all the same if only the old
+    // name protects the content from being deleted for good.
     let is_retagged = ctx.feature_level()? >= RELEASE_0_13
-        && ctx.must_get::<Versions>(&(file_id, Newest(position)))?.sealed_tags != own_tags;
+        && ctx.must_get::<Versions>(&(file_id, Newest(position)))?.sealed_tags != own_tags
+        && (may_purge(ctx, bucket, &c.from)? || !may_purge(ctx, bucket, &c.to)?);
     if (is_kept && !is_retagged)
         || !temporary_files::drop_renamed(ctx, from, head.version, edits::given(ctx, c.edit.as_deref())?)?
     {
