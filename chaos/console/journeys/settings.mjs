@@ -166,7 +166,7 @@ await journey({
     await ann.getByLabel("Ignore a public policy").check();
     await save(ann);
     await sees(ann, "No policy or ACL makes this bucket public");
-    await sees(region(ann, "Block public access"), /^On$/);
+    await sees(region(ann, "Block public access").locator("dl > div", { hasText: "Ignore a public policy" }), /^On$/);
     await button(ann, "Edit policy").click();
     await submit(ann, "Save", { Policy: "" });
     await agree(ann, "no copy of it is kept");
