@@ -106,8 +106,8 @@ impl<'s> Actions<'s> {
                         "a Deny of sts:AssumeRole {INEXACT}: every key can get temporary credentials"
                     ));
                 }
-            } else if !known().any(|action| names(std::slice::from_ref(pattern), action))
-                && !(denies && excepted.is_empty() && iam::actions().any(|(name, _)| matches(pattern, name)))
+            } else if !(known().any(|action| names(std::slice::from_ref(pattern), action))
+                || denies && excepted.is_empty() && iam::actions().any(|(name, _)| matches(pattern, name)))
             {
                 let is_of_s3 = pattern.split_once(':').is_none_or(|(one, _)| one.eq_ignore_ascii_case("s3"));
                 if is_of_s3 && (denies || named.is_empty()) {
