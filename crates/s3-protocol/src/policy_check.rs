@@ -271,6 +271,13 @@ fn condition_flaw(
             "{:?} is no canned ACL: write one such as \"public-read\"",
             value(|text| !text.is_empty() && !CANNED_ACLS.contains(&text))?
         )
+    } else if fact == "s3:x-amz-server-side-encryption" && is_equals {
+        format!(
+            "{:?} is no algorithm: write \"AES256\" or \"aws:kms\"",
+            value(|text| !["", "AES256", "aws:kms", "aws:kms:dsse"].contains(&text))?
+        )
+    } else if let Some((written, meant)) = misspelled_name(condition) {
+        format!("no request has the {fact} {written:?}: write {meant:?}")
     } else {
         format!(
             "StringEquals takes the * in {:?} literally: use StringLike",
@@ -278,6 +285,25 @@ fn condition_flaw(
         )
     };
     Some(format!("{action} would not be denied, because {why}"))
+}
+
+/// A prefix or a user's name that is written as a path or an ARN, or with spaces around it, and what it stands for.
+fn misspelled_name(condition: &PolicyCondition) -> Option<(&str, &str)> {
+    if !matches!(condition.test(), PolicyTest::Equals | PolicyTest::Like) {
+        return None;
+    }
+    let meant = |written| -> &str {
+        let text = str::trim(written);
+        match condition.fact.as_str() {
+            "s3:prefix" if text != "/" => text.trim_start_matches('/'),
+            "aws:username" if text.starts_with("arn:") => text.rsplit('/').next().unwrap_or(text),
+            "aws:username" => text,
+            _ => written,
+        }
+    };
+    let values = || condition.values.iter().map(String::as_str);
+    // A list may have both spellings.
+    values().map(|written| (written, meant(written))).find(|(_, meant)| values().all(|other| other != *meant))
 }
 
 #[cfg(test)]
@@ -327,6 +353,10 @@ mod tests {
                 ("GetObject|b/*|aws:SecureTransport|False", "never"),
                 ("GetObject|b/*|s3:x-amz-acl|private", "set an ACL"),
                 ("PutObject|b/*|s3:x-amz-acl|public_read", "canned"),
+                ("PutObject|b/*|s3:x-amz-server-side-encryption|aes256", "AES256"),
+                ("ListBucket|b|s3:prefix|/hr/", "write \"hr/\""),
+                ("ListBucket|b|s3:prefix|hr/ ", "write \"hr/\""),
+                ("GetObject|b/*|aws:username|arn:aws:iam:::user/ann", "write \"ann\""),
                 ("Abort*|b/*|s3:ExistingObjectTag/a|b", "tags"),
             ] {
                 let found = flaw(text, bucket).expect(text);
