@@ -106,11 +106,14 @@ def the_owner_allows_public_acls():
     # Unlike a public access block, the default leaves publishing alone.
     dfsctl(f"ipfs publish dfs://{bucket}/a")
     assert not dfsctl_json(f"bucket public-acls {bucket}")["public_acls"]
-    only_policies = {"BlockPublicPolicy": True, "IgnorePublicAcls": False}
+    for flag in ["BlockPublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"]:
+        s3().put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration={flag: True})
+        assert not dfsctl_json(f"bucket public-acls {bucket}")["public_acls"] and not is_public(bucket), flag
+    nothing = {"BlockPublicPolicy": False, "IgnorePublicAcls": False}
     for allow in [
         lambda: dfsctl(f"bucket public-acls {bucket} allow"),
         lambda: s3().delete_public_access_block(Bucket=bucket),
-        lambda: s3().put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=only_policies),
+        lambda: s3().put_public_access_block(Bucket=bucket, PublicAccessBlockConfiguration=nothing),
     ]:
         assert not is_public(bucket)
         allow()

@@ -47,12 +47,13 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
             rules.policy = c.policy.clone();
         }
         AccessSetting::PublicAccessBlock => {
-            // S3 shows the default of a new bucket as a block, and its owner replaces or deletes that. But an owner who refuses new
-            // public ACLs does not mean to publish the files that have one.
+            // S3 shows the default of a new bucket as a block, and its owner replaces or deletes that. But an owner who blocks
+            // anything does not mean to publish the files that have one.
             let block = c.block.unwrap_or_default();
             if !block.ignore_lists && ctx.feature_level()? >= RELEASE_0_13 {
                 let were_ignored = Rules(before.clone()).ignores_public_acls(&bucket);
-                access_lists::set_public_acls(ctx, id, !(block.refuse_lists && were_ignored))?;
+                let blocks_nothing = block == v1::PublicAccessBlock::default();
+                access_lists::set_public_acls(ctx, id, blocks_nothing || !were_ignored)?;
             }
             rules.block = c.block;
         }
