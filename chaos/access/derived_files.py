@@ -135,6 +135,13 @@ def sed_in_a_mount(users):
         site.check("final", public=["mine", "final"])
 
 
+def a_deny_by_name_holds_for_the_backup(users):
+    site = Site(users, hidden_by="name")
+    with site.mounted("editor", f"p/{DRAFT}") as file:
+        checked("sed", "-i.bak", "s/.*/mine/", file)
+    site.check("mine", "first")
+
+
 def other_saves_in_a_mount(users):
     site = Site(users)
     with site.mounted("editor", f"p/{DRAFT}") as file:
@@ -254,6 +261,7 @@ CASES = {
         conflict_copy_of_a_watched_folder,
         backup_in_a_watched_folder,
         sed_in_a_mount,
+        a_deny_by_name_holds_for_the_backup,
         other_saves_in_a_mount,
         sync_of_a_user_who_may_only_write,
         no_tag_that_opens_is_passed_on,

@@ -18,6 +18,9 @@ use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
 use crate::rules::features::{self, RELEASE_0_10, RELEASE_0_12, RELEASE_0_13};
 
+/// Those of `sed`, `patch` and editors. A Deny cannot follow a wider guess, since no tag or flag could undo a wrong one.
+const BACKUP_SUFFIXES: [&str; 3] = [".bak", ".orig", "~"];
+
 /// What a request needs of the caller's actions.
 #[derive(Clone, Copy)]
 pub(super) enum RequiredRight {
@@ -143,7 +146,7 @@ pub(super) fn act(kv: &dyn KvRead, viewer: &Viewer, required: Requirement<'_>) -
     })
 }
 
-/// A conflict copy has a name that no policy foresees. So a Deny of reading the file of which it is a copy holds for the copy too.
+/// A conflict copy or a backup has a name that no policy foresees. So a Deny of reading the file of which it is a copy holds for the copy too.
 fn forbidden_for_source(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -151,8 +154,12 @@ fn forbidden_for_source(
     called: Option<S3Action>,
 ) -> Result<Option<DfsError>, RowError> {
     let Some(called @ (S3Action::GetObject | S3Action::GetObjectVersion)) = called else { return Ok(None) };
-    for key in conflict_sources(target.key) {
-        let denial = forbidden_by_policy(kv, viewer, &Target { key: &key, ..*target }, called)?;
+    let original = BACKUP_SUFFIXES.iter().find_map(|suffix| target.key.strip_suffix(suffix));
+    let original = original.filter(|key| !key.is_empty());
+    let mut copied = conflict_sources(target.key);
+    copied.extend(original.into_iter().flat_map(conflict_sources));
+    for key in original.into_iter().chain(copied.iter().map(String::as_str)) {
+        let denial = forbidden_by_policy(kv, viewer, &Target { key, ..*target }, called)?;
         if denial.is_some() && features::level(kv)? >= RELEASE_0_13 {
             return Ok(denial);
         }
