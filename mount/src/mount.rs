@@ -199,8 +199,7 @@ fn connect(
     config.acl = acl;
     config.mount_options.extend([
         MountOption::FSName(options.source()),
-        // `MountOption::Subtype` does not reach the kernel when root mounts.
-        MountOption::CUSTOM("subtype=dfs".to_owned()),
+        MountOption::Subtype("dfs".to_owned()),
         MountOption::DefaultPermissions,
         MountOption::NoSuid,
         MountOption::NoDev,

@@ -2,6 +2,7 @@
 
 import ctypes
 import errno
+import gzip
 import os
 import pty
 import signal
@@ -69,6 +70,14 @@ def descriptor_knows_callers(case):
     assert objects.get("file") == b"half"
 
 
+def another_user_closes_an_inherited_file(case):
+    """As `sudo -u other gzip -c > MOUNT/file` does."""
+    with (case.mount("mount").path / "file").open("wb") as file:
+        done = subprocess.run(["gzip", "-c"], input=b"text", stdout=file, stderr=subprocess.PIPE, user=65534)
+    assert done.returncode == 0, done.stderr
+    assert gzip.decompress(case.stored("file")) == b"text"
+
+
 def spool_is_discarded(case):
     objects, names = Objects(case), ["kept", "unwanted", "with\x1b[2J"]
     objects.put("unwanted", b"old")
@@ -109,5 +118,5 @@ def cancel_on_terminal(case, *arguments):
 
 CASES = [
     *[replaced_key_is_read, fstab_names_context, selinux_label_reaches_kernel],
-    *[descriptor_knows_callers, spool_is_discarded],
+    *[descriptor_knows_callers, another_user_closes_an_inherited_file, spool_is_discarded],
 ]

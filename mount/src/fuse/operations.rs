@@ -15,8 +15,8 @@ use fuser::asynchronous::{
 };
 use fuser::{
     CopyFileRangeFlags, Errno, FallocateFlags, FileHandle, FileType, FopenFlags, Forget, INodeNo, InitFlags,
-    KernelConfig, LockOwner, LockType, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, TimeOrNow,
-    WriteFlags,
+    KernelConfig, LockOwner, LockType, Mode, OpenAccMode, OpenFlags, Owner, RenameFlags, SecurityContext,
+    TimeOrNow, WriteFlags,
 };
 
 use super::Adapter;
@@ -48,6 +48,8 @@ impl AsyncFilesystem for Adapter {
                 );
             }
         }
+        // With it, the parts of one large direct write could arrive out of order.
+        config.remove_capabilities(InitFlags::FUSE_ASYNC_DIO);
         let _ = config.set_max_write(1 << 20);
         // Releases are background requests, and wait for commits. A few must not stop all read-ahead.
         let _ = config.set_max_background(256);
@@ -116,6 +118,7 @@ impl AsyncFilesystem for Adapter {
         _: Mode,
         _: u32,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         if kind != FileType::RegularFile {
             return Err(Errno::EPERM);
@@ -137,6 +140,7 @@ impl AsyncFilesystem for Adapter {
         mode: Mode,
         _: Mode,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let (name, new) = (text(name)?, new_node(mode, &owner));
         let call = move |fs: Arc<FileSystem>| async move { fs.mkdir(parent.0, &name, new).await };
@@ -150,6 +154,7 @@ impl AsyncFilesystem for Adapter {
         name: &OsStr,
         target: &Path,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<EntryResponse> {
         let (name, new) = (text(name)?, new_node(Mode::from_bits_truncate(0o777), &owner));
         let target = Bytes::copy_from_slice(target.as_os_str().as_bytes());
@@ -167,6 +172,7 @@ impl AsyncFilesystem for Adapter {
         flags: OpenFlags,
         _: bool,
         owner: Owner,
+        _: &[SecurityContext<'_>],
     ) -> Result<(EntryResponse, OpenResponse)> {
         let (name, new, is_exclusive) = (text(name)?, new_node(mode, &owner), flags.0 & libc::O_EXCL != 0);
         let call =
