@@ -42,6 +42,7 @@ mod name_pattern;
 mod new_readers;
 mod nodes;
 mod principals;
+mod protection;
 mod public_files;
 mod published;
 mod published_paths;
@@ -156,6 +157,7 @@ pub use principals::{
     credential, credentials_of, permissions_of, principal, principal_by_key_hash, principal_by_name,
     principals_page, was_imported,
 };
+pub use protection::protection;
 pub(crate) use public_files::ANY_NAME;
 pub use public_files::{PublicPage, anonymous_access, has_public_acl, public_files};
 pub use published::{

@@ -74,6 +74,7 @@ fn message(
         chunks_to_recode: if managed.is_some() { query::counters(kv)?.recodings } else { 0 },
         coding_obstacles: Vec::new(),
         bucket_key: row.bucket_key,
+        protection: None,
     })
 }
 
@@ -164,7 +165,9 @@ impl Session {
             Ok(()) => query::publishing_refusal(kv, viewer, &row)?.unwrap_or_default().to_owned(),
             Err(error) => error.message,
         };
-        let bucket = v1::Bucket { publishing_refused, ..message(kv, viewer, &row, position)? };
+        let is_native = !viewer.is_stranger() && !viewer.has_ticket();
+        let protection = is_native.then(|| query::protection(kv, viewer, &row)).transpose()?;
+        let bucket = v1::Bucket { publishing_refused, protection, ..message(kv, viewer, &row, position)? };
         let Some(id) = query::as_manager(kv, viewer, &row)? else { return Ok(bucket) };
         let bucket = with_exposure(kv, &row, bucket)?;
         let mut demand = RecodeDemand::default();
