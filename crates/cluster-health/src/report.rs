@@ -69,7 +69,7 @@ pub(crate) fn found_in(status: &v1::ClusterStatusResponse, facts: &HealthFacts, 
     restricted.extend(facts.ineffective_denies.iter().map(|sentence| {
         let remedy = "store the policy again, corrected, with `dfsctl bucket policy` or `dfsctl policy put`. For an S3 key, \
                       create a new key and revoke this one";
-        Finding::warning("deny_ineffective", format!("a Deny protects less than it seems to, in {sentence}"), remedy).about(sentence)
+        Finding::problem("deny_ineffective", format!("a Deny protects less than it seems to, in {sentence}"), remedy).about(sentence)
     }));
     restricted.extend(cluster::of_workers(&facts.workers));
     restricted.extend(certificates::of_enrollment(&facts.enrollment));
@@ -172,6 +172,15 @@ mod tests {
                 assert!(finding.warning && finding.message.contains(*cause), "{finding:?}");
             }
         }
+    }
+
+    /// It was a warning, so `cluster check` exited with 0.
+    #[test]
+    fn a_deny_without_effect_is_a_problem() {
+        let status = crate::machines::tests::joined(&["a", "b", "c"]);
+        let facts = HealthFacts { ineffective_denies: vec!["the policy hr".into()], ..Default::default() };
+        let findings = evaluate(&status, &facts, Audience::Admin, 1).findings;
+        assert!(findings.iter().any(|one| one.code == "deny_ineffective" && !one.warning), "{findings:?}");
     }
 
     /// It was the sixth row, below each dead server.

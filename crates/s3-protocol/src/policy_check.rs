@@ -69,10 +69,6 @@ pub fn is_of_absent_service(pattern: &str) -> bool {
 /// Why the first faulty Deny protects less than it seems to, with the way out.
 pub fn deny_flaw(statements: &[PolicyStatement], bucket: Option<&str>) -> Option<String> {
     let denies = || statements.iter().filter(|statement| statement.denies);
-    let on_objects: Vec<&String> = denies()
-        .filter(|one| has_resource(one, Target::Object, bucket))
-        .flat_map(|one| &one.actions)
-        .collect();
     let resources: Vec<String> = denies().flat_map(|one| one.resources.clone()).collect();
     denies().find_map(|statement| {
         let actions: Vec<_> = statement.actions.iter().map(|pattern| named(pattern, bucket)).collect();
@@ -85,14 +81,16 @@ pub fn deny_flaw(statements: &[PolicyStatement], bucket: Option<&str>) -> Option
                 any_action(Target::Bucket),
             )
         };
-        let bare = statement.resources.iter().find(|one| is_without_objects(one, &resources));
         let of_action = |(pattern, named): (&String, &Vec<&'static KnownAction>)| {
-            let bare = bare.filter(|_| named.iter().any(|action| action.target == Target::Bucket));
+            // Only a Deny of the same actions makes up for a bucket that is named without its objects.
+            let alike = || denies().filter(|one| one.actions.iter().any(|other| matches(other, pattern)));
+            let covered: Vec<String> = alike().flat_map(|one| one.resources.clone()).collect();
+            let bare = statement.resources.iter().find(|one| is_without_objects(one, &covered));
             let misses_objects = !statement.conditions.iter().any(|one| needs(one, "s3:prefix"))
                 && named
                     .iter()
                     .any(|action| ["s3:GetObject", "s3:PutObject", "s3:DeleteObject"].contains(&action.name))
-                && (bare.is_some() || !on_objects.contains(&pattern));
+                && (bare.is_some() || !alike().any(|one| has_resource(one, Target::Object, bucket)));
             let shown = shown(pattern, named);
             let of_condition = |condition| condition_flaw(condition, shown, named, statement, bucket);
             unmatched(statement, pattern, bucket)
@@ -103,7 +101,27 @@ pub fn deny_flaw(statements: &[PolicyStatement], bucket: Option<&str>) -> Option
                 .or_else(|| statement.conditions.iter().find_map(of_condition))
         };
         let mut of_actions = statement.actions.iter().zip(&actions).filter(|(_, named)| !named.is_empty());
-        statement.resources.iter().find_map(of_resource).or_else(|| of_actions.find_map(of_action))
+        let flaw =
+            statement.resources.iter().find_map(of_resource).or_else(|| of_actions.find_map(of_action));
+        flaw.or_else(|| prefix_with_bucket(statement, &resources, bucket))
+    })
+}
+
+/// A prefix is relative to its bucket. A folder can have the name of its bucket, and then one of `all` resources says so.
+fn prefix_with_bucket(statement: &PolicyStatement, all: &[String], bucket: Option<&str>) -> Option<String> {
+    let is_positive = |one: &&PolicyCondition| matches!(one.test(), PolicyTest::Equals | PolicyTest::Like);
+    let prefixes = statement.conditions.iter().filter(|one| one.fact == "s3:prefix").filter(is_positive);
+    prefixes.flat_map(|one| &one.values).find_map(|written| {
+        let path = ["s3://", ARN].iter().fold(written.as_str(), |path, start| path.trim_start_matches(*start));
+        let (name, meant) = path.split_once('/').filter(|(name, _)| !name.contains('*'))?;
+        let mut named = statement.resources.iter().filter_map(|one| one.split('/').next()).chain(bucket);
+        let folder = format!("{name}/{name}/");
+        (named.any(|one| one == name) && !all.iter().any(|one| one.starts_with(&folder))).then(|| {
+            format!(
+                "the s3:prefix {written:?} begins with the name of its bucket: write {meant:?}. If the bucket has a folder of its own \
+                 name, add the resource {ARN}{folder}*"
+            )
+        })
     })
 }
 
@@ -264,7 +282,7 @@ fn condition_flaw(
     } else if fact == "aws:SecureTransport" {
         format!(
             "{fact} is never {:?}: write \"true\" or \"false\"",
-            value(|text| text != "true" && text != "false")?
+            value(|text| !["true", "false"].iter().any(|flag| text.eq_ignore_ascii_case(flag)))?
         )
     } else if fact == "s3:x-amz-acl" {
         format!(
@@ -350,7 +368,10 @@ mod tests {
                 ("List*|b/hr/*", "acts on the bucket"),
                 ("GetObject|b/*|s3:prefix|hr/", "only listings"),
                 ("ListBucket|b|s3:prefix|hr/*", "StringLike"),
-                ("GetObject|b/*|aws:SecureTransport|False", "never"),
+                ("GetObject|b/*|aws:SecureTransport|flase", "never"),
+                ("GetObject,ListBucket|a,b,b/*", ":a/*"),
+                ("ListBucket|b|s3:prefix|b/hr/", "write \"hr/\""),
+                ("ListBucket|b|s3:prefix|s3://b/hr/", "write \"hr/\""),
                 ("GetObject|b/*|s3:x-amz-acl|private", "set an ACL"),
                 ("PutObject|b/*|s3:x-amz-acl|public_read", "canned"),
                 ("PutObject|b/*|s3:x-amz-server-side-encryption|aes256", "AES256"),
@@ -374,6 +395,9 @@ mod tests {
             "*|*",
             "*|b|s3:prefix|hr/",
             "DeleteBucket|b",
+            "GetObject|b/hr",
+            "GetObject|b/*|aws:SecureTransport|FALSE",
+            "ListBucket|b,b/b/*|s3:prefix|b/hr/",
             "ListMultipartUploadParts|b/a",
             "PutObject|b/${aws:username}/*|s3:x-amz-acl|public-read",
         ] {

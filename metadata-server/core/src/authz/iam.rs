@@ -4,7 +4,7 @@
 //! - An Allow of a user's policy counts only in the buckets that the policy reaches. A Deny counts everywhere.
 //! - A key's policy allows nothing by itself. It must allow what the user may do, so a request without a name fails it.
 //! - A Deny of an action also denies its version form. An Allow does not extend to that.
-//! - A Deny on `BUCKET/*` also denies actions on the bucket itself, as at MinIO.
+//! - A Deny has further readings (`deny_readings.rs`).
 //!
 //! No such policy exists below feature level 12, so nothing here asks for the level.
 
@@ -14,7 +14,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_IAM_POLICY_BYTES, MAX_IAM_POLICY_TEXTS};
 use dfs_types::{DfsError, PrincipalId};
 
-use super::{S3Action, Target, Viewer, denied, policies};
+use super::{S3Action, Target, Viewer, denied, deny_readings, policies};
 use crate::kv::KvRead;
 use crate::rows::principals::Principals;
 use crate::rows::{self, RowError, iam_policies};
@@ -141,7 +141,7 @@ impl<'a> IamRequest<'a> {
     pub fn matcher<'m>(&'m self, viewer: &'m Viewer) -> impl Fn(&v1::PolicyStatement) -> bool + 'm {
         let (name, resource) = (self.name.to_ascii_lowercase(), self.resource());
         move |statement| {
-            names(statement, &name)
+            (names(statement, &name) || deny_readings::names_action(statement, viewer, &name))
                 && policies::applies(statement, viewer, &resource, &self.target, self.kind)
         }
     }
@@ -204,7 +204,7 @@ impl Viewer {
         for policy in self.policies.iter() {
             for (index, statement) in policy.statements().iter().enumerate() {
                 if (statement.denies || policy.reaches(target.bucket))
-                    && names(statement, &name)
+                    && (names(statement, &name) || deny_readings::names_action(statement, self, &name))
                     && policies::names_resource(statement, self, &resource)
                 {
                     found.push((policy, index, statement));

@@ -20,6 +20,7 @@
 pub(crate) mod begun_read;
 mod confinement;
 mod denies;
+mod deny_readings;
 pub(crate) mod explain;
 pub(crate) mod feed;
 pub(crate) mod folders;

@@ -11,7 +11,7 @@ use dfs_types::ids::hex;
 use dfs_types::limits::{MAX_POLICY_BYTES, MAX_POLICY_TEXTS};
 
 use super::tags::Found;
-use super::{EVERYONE, S3Action, Target, Viewer};
+use super::{EVERYONE, S3Action, Target, Viewer, deny_readings};
 use crate::rules::forms::{self, Check, invalid};
 
 /// Begins the name of a fact about a tag that a file has.
@@ -164,6 +164,7 @@ pub(super) fn holds(
 /// As at MinIO, a Deny of deleting an object also protects its versions. The other version forms need the plain action anyway.
 fn is_about(statement: &v1::PolicyStatement, viewer: &Viewer, called: S3Action) -> bool {
     names(&statement.actions, called)
+        || deny_readings::names_action(statement, viewer, called.as_str())
         || (statement.denies
             && called == S3Action::DeleteObjectVersion
             && viewer.has_strict_denies()
@@ -195,15 +196,9 @@ pub(super) fn applies(
     names_resource(statement, viewer, resource) && meets_conditions(statement, viewer, target, called)
 }
 
-/// Outside bucket policies MinIO calls a bucket `BUCKET/`, so that `BUCKET/*` matches it. A Deny takes both readings.
 pub(super) fn names_resource(statement: &v1::PolicyStatement, viewer: &Viewer, resource: &str) -> bool {
-    let has = |resource: &str| any_matches(&statement.resources, viewer, resource, fits);
-    has(resource)
-        || (statement.denies
-            && statement.principals.is_empty()
-            && !resource.contains('/')
-            && viewer.has_strict_denies()
-            && has(&format!("{resource}/")))
+    any_matches(&statement.resources, viewer, resource, fits)
+        || deny_readings::names_resource(statement, viewer, resource)
 }
 
 /// Whether one of the statement's resources passes the test, with the viewer's values for its variables.
@@ -223,7 +218,10 @@ pub(super) fn meets_conditions(
     target: &Target<'_>,
     called: S3Action,
 ) -> bool {
-    statement.conditions.iter().all(|condition| is_met(condition, statement, viewer, target, called))
+    statement.conditions.iter().all(|condition| {
+        is_met(condition, statement, viewer, target, called)
+            || deny_readings::meets(condition, statement, viewer)
+    })
 }
 
 /// Whether a statement allows something to everybody, wherever they are.
@@ -330,7 +328,7 @@ pub fn fits(pattern: &str, text: &str) -> bool {
 }
 
 /// An address, and how many of its first bits count.
-fn network(text: &str) -> Option<(IpAddr, u32)> {
+pub(super) fn network(text: &str) -> Option<(IpAddr, u32)> {
     let (address, bits) = text.split_once('/').map_or((text, None), |(address, bits)| (address, Some(bits)));
     let address: IpAddr = address.parse().ok()?;
     let most = if address.is_ipv4() { 32 } else { 128 };
@@ -338,7 +336,7 @@ fn network(text: &str) -> Option<(IpAddr, u32)> {
     (bits <= most).then_some((address, bits))
 }
 
-fn is_in(text: &str, address: &[u8]) -> bool {
+pub(super) fn is_in(text: &str, address: &[u8]) -> bool {
     let Some((network, bits)) = network(text) else { return false };
     let base = match network {
         IpAddr::V4(base) => base.octets().to_vec(),

@@ -7,7 +7,7 @@
 use dfs_proto::v1;
 use dfs_types::DfsError;
 
-use super::{AccessRequest, S3Action, ScopeRequest, Target, Viewer, denied, iam, policies};
+use super::{AccessRequest, S3Action, ScopeRequest, Target, Viewer, denied, deny_readings, iam, policies};
 
 /// The actions on a bucket that have an `s3:prefix`.
 const LISTINGS: [&str; 4] = [
@@ -62,7 +62,8 @@ fn decide(
     let name = action.to_ascii_lowercase();
     let any = |denies: bool| {
         policy.statements.iter().filter(|statement| statement.denies == denies).any(|statement| {
-            iam::names(statement, &name) && policies::applies(statement, viewer, &resource, &target, called)
+            (iam::names(statement, &name) || deny_readings::names_action(statement, viewer, &name))
+                && policies::applies(statement, viewer, &resource, &target, called)
         })
     };
     let verdict = match (any(true), !needs_allow || any(false)) {

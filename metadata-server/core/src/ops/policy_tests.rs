@@ -12,7 +12,9 @@ use crate::authz::{
     AccessRequest, Actions, Decision, EVERYONE, OpenTags, S3Action, Target, Viewer, authorize, name_of_tags,
 };
 use crate::query;
-use crate::rules::features::{RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9};
+use crate::rules::features::{
+    RELEASE_0_6, RELEASE_0_7, RELEASE_0_8, RELEASE_0_9, RELEASE_0_12, RELEASE_0_13,
+};
 use crate::testing::*;
 
 pub(super) fn statement(denies: bool, who: PrincipalId, action: &str, resource: &str) -> v1::PolicyStatement {
@@ -260,6 +262,26 @@ fn a_policy_can_demand_tls() {
             assert_eq!(code(&case.world.command(put(with_tls))), None);
             let put = v1::Command { facts: Some(plain.clone()), ..put(without) };
             assert_eq!(code(&case.world.command(put)), applied, "level {level}");
+        }
+    }
+}
+
+/// Releases up to 1.0.0-rc.2 stored these, and they protected nothing.
+#[test]
+fn from_level_13_on_a_stored_deny_binds_as_it_is_meant() {
+    let plain = v1::RequestFacts { plain_http: true, ..Default::default() };
+    let all = || statement(true, EVERYONE, "s3:putobject", "photos/*");
+    for (level, expected) in [(RELEASE_0_12, None), (RELEASE_0_13, Some(ErrorCode::PermissionDenied))] {
+        for deny in [
+            statement(true, EVERYONE, "s3:putobject", "photos/hr"),
+            only_if(all(), "aws:SecureTransport", PolicyTest::Equals, "FALSE"),
+            only_if(all(), "aws:username", PolicyTest::Like, "An*"),
+        ] {
+            let mut case = Case::at_level(level);
+            case.world.ok(case.ann, policy(vec![deny.clone()]));
+            let put = by_s3(case.ann, &[], put_inline(&case.photos, "hr/pay", b"x"));
+            let put = v1::Command { facts: Some(plain.clone()), ..put };
+            assert_eq!(code(&case.world.command(put)), expected, "level {level}: {deny:?}");
         }
     }
 }
