@@ -25,6 +25,7 @@ static NO_JOB: v1::BackupJob = v1::BackupJob {
     cluster_machine: String::new(),
     ended: false,
     in_cluster: false,
+    master_key_ids: Vec::new(),
 };
 
 /// The name of a schedule is also that of a folder and of a systemd instance.
@@ -69,6 +70,11 @@ impl v1::BackupRecord {
     /// An empty one, if the record has none.
     pub fn job(&self) -> &v1::BackupJob {
         self.job.as_ref().unwrap_or(&NO_JOB)
+    }
+
+    /// Whether its last success needs a master key that is not among these.
+    pub fn needs_other_keys_than(&self, key_ids: &[impl AsRef<[u8]>]) -> bool {
+        self.master_key_ids.iter().any(|id| key_ids.iter().all(|held| held.as_ref() != &id[..]))
     }
 
     /// Otherwise it is of runs by hand.

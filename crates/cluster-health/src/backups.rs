@@ -38,7 +38,7 @@ pub fn findings(
     }
     found.extend(same_device(status));
     found.extend(same_machine(status));
-    found.extend(kit(backups, now_ms));
+    found.extend(kit(backups, now_ms).or_else(|| key_missing(backups)));
     found
 }
 
@@ -216,6 +216,14 @@ fn reschedule(record: &v1::BackupRecord, how: &str) -> Step {
         true => format!("schedule it again {how}, with `--name {}`", job.name),
         false => format!("schedule it again {how}: `dfsctl cluster backup-schedule add {options}`"),
     })
+}
+
+/// The kit opens the cluster, but has lost the key of a backup from before a rotation.
+fn key_missing(backups: &v1::BackupStatus) -> Option<Finding> {
+    let kit = backups.kit.as_ref()?;
+    let record = backups.records.iter().find(|record| record.needs_other_keys_than(&kit.master_key_ids))?;
+    let message = format!("{} needs an older master key, which the recovery kit lacks", subject(record));
+    Some(Finding::problem("backup_key_missing", message, "make that backup again"))
 }
 
 fn kit(backups: &v1::BackupStatus, now_ms: u64) -> Option<Finding> {

@@ -1,12 +1,13 @@
 //! `dfsctl key`: the master key, which wraps all other keys of a cluster.
 
+mod backups;
 mod file;
 mod rotate;
 
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use dfs_client::v1;
+use dfs_client::{Client, v1};
 use dfs_types::ids::hex;
 use dfsctl_kit::countdown::Countdown;
 use dfsctl_setup::serve::{ServedDisks, backups_must_not_need, folders_of_older_keys, is_served_key_file};
@@ -43,6 +44,9 @@ enum KeyCommand {
         /// What `dfsctl key status --output json` has printed, for a machine that cannot reach the cluster
         #[arg(long, value_name = "FILE")]
         status: Option<PathBuf>,
+        /// Remove them although the newest backup at a target still needs them. It cannot be restored with this file then
+        #[arg(long)]
+        abandon_backups: bool,
         #[command(flatten)]
         countdown: Countdown,
     },
@@ -56,8 +60,8 @@ enum KeyCommand {
 pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError> {
     match args.command {
         KeyCommand::Status => {
-            let info = context.client().await?.master_key().await?;
-            report(&info, context, status)
+            let client = context.client().await?;
+            report(&client, &client.master_key().await?, context, status).await
         }
         KeyCommand::Rotate(args) => rotate::run(args, context).await,
         KeyCommand::Add { file } => {
@@ -75,10 +79,10 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
             let text = || format!("generation {} is in {}. {next}", added.generation, file.display());
             context.output.result(&value, text)
         }
-        KeyCommand::Prune { file, status, countdown } => {
+        KeyCommand::Prune { file, status, abandon_backups, countdown } => {
             let file = given_or_dev(file, context)?;
             let mut folders = Vec::new();
-            let (generation, key_id, needed) = match status {
+            let (generation, key_id, needed, old_backups) = match status {
                 Some(saved) => saved_status(&crate::text_file::read(&saved)?).ok_or_else(|| {
                     CliError::usage(format!(
                         "{} is not the output of `dfsctl key status --output json`",
@@ -86,9 +90,11 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                     ))
                 })?,
                 None => {
-                    let info = context.client().await?.master_key().await?;
+                    let client = context.client().await?;
+                    let info = client.master_key().await?;
                     folders = old_folders(&info);
-                    (info.generation, info.key_id.to_vec(), still_needed(&info))
+                    let old_backups = backups::needing_old_keys(&client, &info).await?;
+                    (info.generation, info.key_id.to_vec(), still_needed(&info), old_backups)
                 }
             };
             if let Some(why) = needed {
@@ -103,6 +109,9 @@ pub(crate) async fn run(args: KeyArgs, context: &Context) -> Result<(), CliError
                 let going = held.iter().filter(|master| master.generation < generation);
                 let ids: Vec<String> = going.map(|master| hex(&master.id())).collect();
                 backups_must_not_need(&ids, &file, context.config_file().ok().as_deref())?;
+                if !abandon_backups {
+                    backups::must_be_renewed(&old_backups)?;
+                }
                 let plan = format!(
                     "This will delete {} from {}. Backups from before the rotation do not open without the old keys.{}",
                     generations(&old),
@@ -158,13 +167,17 @@ fn generations(some: &[u32]) -> String {
     format!("generation{} {}", if some.len() == 1 { "" } else { "s" }, numbers.join(", "))
 }
 
-/// The generation that wraps, its id, and why older ones are still needed, from what [`info_json`] has printed.
-fn saved_status(text: &str) -> Option<(u32, Vec<u8>, Option<String>)> {
+/// The generation that wraps, its id, why servers need older ones, and the backups that do.
+type KeyStatus = (u32, Vec<u8>, Option<String>, Vec<String>);
+
+/// From what [`report`] has printed.
+fn saved_status(text: &str) -> Option<KeyStatus> {
     let status: Value = serde_json::from_str(text).ok()?;
     let generation = u32::try_from(status["generation"].as_u64()?).ok()?;
     let key_id = dfs_types::ids::from_hex::<16>(status["key_id"].as_str()?)?;
     let needed = status["old_keys_needed"].as_bool()?.then(|| "`dfsctl key status` says why".to_owned());
-    Some((generation, key_id.to_vec(), needed))
+    let old_backups = status["old_backups"].as_array().into_iter().flatten().filter_map(Value::as_str);
+    Some((generation, key_id.to_vec(), needed, old_backups.map(str::to_owned).collect()))
 }
 
 /// Why the generations before the present one cannot go yet.
@@ -221,7 +234,8 @@ fn about_folders(folders: &[String]) -> String {
 }
 
 /// Prints how things stand, with the folders that a finished rotation has not reached.
-fn report(
+async fn report(
+    client: &Client,
     info: &v1::MasterKeyInfo,
     context: &Context,
     text: fn(&v1::MasterKeyInfo) -> String,
@@ -232,7 +246,12 @@ fn report(
     }
     let mut value = info_json(info);
     value["old_folders"] = json!(folders);
-    context.output.result(&value, || text(info) + &about_folders(&folders))
+    let old_backups = backups::needing_old_keys(client, info).await?;
+    value["old_backups"] = json!(old_backups);
+    let renew = old_backups
+        .iter()
+        .map(|target| format!("\nBack up to {} again before `dfsctl key prune`.", format::printable(target)));
+    context.output.result(&value, || text(info) + &renew.collect::<String>() + &about_folders(&folders))
 }
 
 fn info_json(info: &v1::MasterKeyInfo) -> Value {
@@ -359,7 +378,7 @@ mod tests {
             let info = v1::MasterKeyInfo { key_id: vec![7; 16].into(), ..info(5, erased) };
             saved_status(&info_json(&info).to_string()).unwrap()
         };
-        assert_eq!(saved([5, 9]), (2, vec![7; 16], None));
+        assert_eq!(saved([5, 9]), (2, vec![7; 16], None, Vec::new()));
         assert!(saved([5, 4]).2.is_some());
         assert!(["", "{}", "[]"].into_iter().all(|text| saved_status(text).is_none()));
     }

@@ -79,7 +79,7 @@ pub(super) async fn run(args: RotateArgs, context: &Context) -> Result<(), CliEr
             _ => error,
         })?;
     }
-    report(&info, context, sentence)
+    report(&client, &info, context, sentence).await
 }
 
 /// The newest generation that some server has, if it is newer than the present one.

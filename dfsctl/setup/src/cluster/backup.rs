@@ -10,6 +10,7 @@ mod record;
 mod schedule;
 mod target;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use dfs_client::Client;
@@ -17,6 +18,7 @@ use dfs_client::v1::BackupEvent;
 use dfs_transfer::backup::{
     Backup, BackupFolder, BackupOptions, BackupReport, Repository, back_up, fetch_state, is_s3_url,
 };
+use dfs_types::ids::from_hex;
 use serde_json::json;
 use server_kit::PinnedDir;
 
@@ -93,6 +95,8 @@ struct CompleteBackup {
     /// It is complete also if its result cannot be printed.
     printed: Result<(), CliError>,
     is_in_cluster: bool,
+    /// Of the master keys without which it does not open, in hex.
+    key_ids: BTreeSet<String>,
 }
 
 pub(crate) async fn run(args: BackupArgs, context: &Context) -> Result<(), CliError> {
@@ -131,7 +135,7 @@ async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Conte
              all options behind it",
         );
     }
-    let (client, job) =
+    let (client, mut job) =
         (context.client().await?, record::job(target, args.content, args.every, args.name.as_deref()));
     // First, so that a run which is killed every time shows as old.
     if args.every.is_some() {
@@ -142,6 +146,8 @@ async fn back_up_and_record(target: &Path, args: &BackupJobArgs, context: &Conte
     } else {
         back_up_metadata(target, args, &client, context).await
     };
+    let key_ids = outcome.iter().flat_map(|backup| &backup.key_ids).filter_map(|id| from_hex::<16>(id));
+    job.master_key_ids = key_ids.map(|id| id.to_vec().into()).collect();
     match &outcome {
         Ok(backup) if backup.is_in_cluster => in_cluster::report(&client, job, context.output).await,
         _ => record::tell_outcome(&client, &job, outcome.as_ref().err(), context.output).await,
@@ -162,7 +168,15 @@ async fn back_up_metadata(
         .await
         .map_err(with_named_paths)?;
     let is_in_cluster = in_cluster::has_folder(client, dir).await;
-    Ok(CompleteBackup { printed: report(dir, &backup, fetched, context), is_in_cluster })
+    Ok(CompleteBackup {
+        printed: report(dir, &backup, fetched, context),
+        is_in_cluster,
+        key_ids: key_ids(&backup),
+    })
+}
+
+fn key_ids(backup: &Backup) -> BTreeSet<String> {
+    backup.other_master_key_ids.iter().chain([&backup.master_key_id]).cloned().collect()
 }
 
 /// Returns the backup, and how many bytes were fetched. `target`: the folder as the operator has named it.
@@ -231,7 +245,9 @@ async fn back_up_content(
         text + &sentence(state, done.fetched_bytes) + &losses_text(&done.losses, "not backed up")
     });
     let is_in_cluster = in_cluster::has_snapshot(client, &target, &done.snapshot).await;
-    verdict(done).map(|()| CompleteBackup { printed, is_in_cluster })
+    let mut key_ids = key_ids(state);
+    key_ids.insert(done.key_id.clone());
+    verdict(done).map(|()| CompleteBackup { printed, is_in_cluster, key_ids })
 }
 
 fn verdict(done: BackupReport) -> Result<(), CliError> {

@@ -60,6 +60,7 @@ pub(super) async fn run(args: CheckKitArgs, context: &Context) -> Result<(), Cli
         }
     }
     let recorded = confirm(&kit, &client).await?;
+    must_open_backups(&kit.master_key_file(), &client).await?;
     context.output.result(
         &json!({ "kit": args.dir, "added_generations": added, "recorded": recorded }),
         || {
@@ -109,6 +110,18 @@ pub async fn confirm(kit: &RecoveryKit, client: &Client) -> Result<bool, CliErro
         client.record_kit(&record).await?;
     }
     Ok(is_recorded)
+}
+
+/// A kit from which `dfsctl key prune` has removed a key opens the cluster, and no backup from before the rotation.
+async fn must_open_backups(file: &Path, client: &Client) -> Result<(), CliError> {
+    let held: Vec<_> = read_masters(file)?.iter().map(|master| master.id()).collect();
+    let records = client.status().await?.backups.unwrap_or_default().records;
+    let Some(record) = records.iter().find(|record| record.needs_other_keys_than(&held)) else {
+        return Ok(());
+    };
+    let message =
+        format!("{} lacks a master key of the last backup to {}", file.display(), record.job().target);
+    Err(denied(message).with_hint("make that backup again, and then repeat this check"))
 }
 
 fn denied(message: String) -> CliError {

@@ -2,7 +2,7 @@
 //!
 //! The cluster runs no backup itself. It keeps these records so that its findings can name one that does not happen.
 
-use dfs_proto::backup_job::{MAX_TEXT_BYTES, MIN_PERIOD_MS, check_name};
+use dfs_proto::backup_job::{MAX_KIT_KEYS, MAX_TEXT_BYTES, MIN_PERIOD_MS, check_name};
 use dfs_proto::v1::{self, BackupEvent};
 use dfs_types::ErrorCode;
 
@@ -10,10 +10,11 @@ use super::ctx::{Ctx, OpResult, refuse};
 use crate::rights::Operation;
 use crate::rows::backup_records::BackupRecords;
 use crate::rows::meta::Field;
-use crate::rules::features::RELEASE_0_11;
+use crate::rules::features::{RELEASE_0_11, RELEASE_0_13};
 use crate::rules::forms::{self, Check, invalid};
 
 const MAX_SCHEDULES: usize = 16;
+const KEY_ID_BYTES: usize = 16;
 
 pub(super) fn check(c: &v1::RecordBackup) -> Check {
     let job = c.job.as_ref().ok_or_else(|| invalid("the backup job is missing"))?;
@@ -38,6 +39,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
     let mut row = ctx.get::<BackupRecords>(&Field)?.unwrap_or_default();
     let (mut job, now) = (c.job.clone().unwrap_or_default(), ctx.unix_ms);
     job.device.clear();
+    let mut key_ids = std::mem::take(&mut job.master_key_ids);
+    let is_bounded = key_ids.len() <= MAX_KIT_KEYS && key_ids.iter().all(|id| id.len() == KEY_ID_BYTES);
+    if ctx.feature_level()? < RELEASE_0_13 || !is_bounded {
+        key_ids.clear();
+    }
     if ctx.feature_level()? < RELEASE_0_11 {
         (job.on_source_device, job.ended, job.in_cluster) = (false, false, false);
         job.cluster_machine.clear();
@@ -59,6 +65,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
             row.records.push(v1::BackupRecord { since_unix_ms: now, ..Default::default() });
         }
         note(&mut row.records[at], job, c, now);
+        if c.event() == BackupEvent::Succeeded {
+            row.records[at].master_key_ids = key_ids;
+        }
     }
     ctx.put::<BackupRecords>(&Field, &row);
     Ok(v1::CommandResult::default())
@@ -133,6 +142,21 @@ mod tests {
         assert_eq!(records(&world), ["daily /a false", " /c false"]);
         world.ok(admin, event("daily", "", BackupEvent::Unscheduled));
         assert_eq!(records(&world), [" /c false"]);
+    }
+
+    #[test]
+    fn a_record_keeps_the_keys_of_its_last_success() {
+        for (level, known) in [(RELEASE_0_11, 0), (RELEASE_0_13, 1)] {
+            let mut world = World::at_level(level);
+            let mut success = event("daily", "/a", BackupEvent::Succeeded);
+            if let Kind::RecordBackup(v1::RecordBackup { job: Some(job), .. }) = &mut success {
+                job.master_key_ids = vec![vec![7; KEY_ID_BYTES].into()];
+            }
+            world.ok(world.admin, success);
+            world.ok(world.admin, event("daily", "/a", BackupEvent::Failed));
+            let record = query::backup_records(&world.kv).unwrap().records.remove(0);
+            assert_eq!((record.master_key_ids.len(), record.job().master_key_ids.len()), (known, 0));
+        }
     }
 
     #[test]

@@ -41,6 +41,8 @@ pub struct BackupOptions {
 pub struct BackupReport {
     pub snapshot: String,
     pub state: Backup,
+    /// The master key that seals its metadata, in hex. It differs from the state's if a rotation came between.
+    pub key_id: String,
     /// The bytes of the state that were new.
     pub fetched_bytes: u64,
     pub chunks: u64,
@@ -114,6 +116,7 @@ impl BackupRun<'_> {
         Ok(BackupReport {
             snapshot: name.name(),
             state: snapshot.state,
+            key_id: snapshot.key_id,
             fetched_bytes: fetched,
             chunks: snapshot.chunks,
             chunk_bytes: snapshot.chunk_bytes,
