@@ -153,12 +153,11 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     let one = jobs.len() + missing.len() == 1;
     let progress = Progress::new();
     let bar = args.recursive.then(|| Bar::follow(context.output, &progress, Some(jobs.len() as u64)));
-    let (any_deleted, any_unchecked) = (AtomicBool::new(false), AtomicBool::new(false));
+    let any_deleted = AtomicBool::new(false);
     let by_cluster = Mutex::new(LinkReport::default());
     let mut report = run_calls(jobs, async |(job, folder): (Job, Option<usize>)| {
         let is_early = !any_deleted.load(Ordering::Relaxed);
-        let (path, version) =
-            (job.address.to_string(), delete(&client, &job, &args, &any_unchecked, &by_cluster).await);
+        let (path, version) = (job.address.to_string(), delete(&client, &job, &args, &by_cluster).await);
         progress.add_file();
         any_deleted.fetch_or(matches!(version, Ok(Some(_))), Ordering::Relaxed);
         // As soon as one file has gone: a delete that is refused leaves the links, and one that stops halfway does not.
@@ -180,11 +179,6 @@ pub(crate) async fn run(args: RmArgs, context: &Context) -> Result<(), CliError>
     })
     .await;
     drop(bar);
-    if any_unchecked.load(Ordering::Relaxed) {
-        context.output.warning(
-            "below feature level 10, a file that was written and deleted again while this ran is purged too",
-        );
-    }
     report.failed.extend(missing);
     if one && let Some(failure) = report.failed.pop() {
         return Err(naming(failure.path.clone(), failure.into_error()));
@@ -271,13 +265,10 @@ async fn confirm_purge(bucket: &Address, count: usize) -> Result<(), CliError> {
 }
 
 /// Returns the version that was made or dropped. A dry run returns the one that would go.
-///
-/// Sets `unchecked` if it has purged a listed file although the cluster cannot compare delete markers.
 async fn delete(
     client: &Client,
     job: &Job,
     args: &RmArgs,
-    unchecked: &AtomicBool,
     ended: &Mutex<LinkReport>,
 ) -> Result<Option<u64>, CliError> {
     let mut file = FileRef::from(job.address.path());
@@ -294,7 +285,7 @@ async fn delete(
     let version = match (args.dry_run, job.listed) {
         (true, Some(listed)) => Ok(listed),
         (true, None) => client.stat(file).await.and_then(|info| would_delete(&info, args)),
-        (false, _) if args.only_deleted => purge_deleted(client, job, args, unchecked).await,
+        (false, _) if args.only_deleted => purge_deleted(client, job, args).await,
         (false, _) => client.delete_as(file, request).await.map(|done| {
             ended
                 .lock()
@@ -309,29 +300,13 @@ async fn delete(
     }
 }
 
-async fn purge_deleted(
-    client: &Client,
-    job: &Job,
-    args: &RmArgs,
-    unchecked: &AtomicBool,
-) -> dfs_client::Result<u64> {
+async fn purge_deleted(client: &Client, job: &Job, args: &RmArgs) -> dfs_client::Result<u64> {
     let path = job.address.path();
     let marker = match job.listed {
         Some(marker) => marker,
         None => would_delete(&client.stat(&path).await?, args)?,
     };
-    let purged = match job.scope.purge(client, &path, marker).await {
-        // A cluster with full disks must be able to empty its trash before it is upgraded. It has no moved markers.
-        Err(error) if matches!(error.code, ErrorCode::Unimplemented | ErrorCode::FailedPrecondition) => {
-            // 0 holds while the file is deleted, so one that is put again meanwhile stays.
-            let request = v1::DeleteRequest { if_version: Some(0), purge: true, ..Default::default() };
-            let purged = client.delete_as(&path, request).await;
-            unchecked.fetch_or(purged.is_ok() && job.listed.is_some(), Ordering::Relaxed);
-            purged
-        }
-        purged => purged,
-    };
-    Ok(purged?.version)
+    Ok(job.scope.purge(client, &path, marker).await?.version)
 }
 
 fn would_delete(info: &v1::FileInfo, args: &RmArgs) -> dfs_client::Result<u64> {

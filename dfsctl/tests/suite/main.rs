@@ -229,16 +229,16 @@ async fn a_deleted_file_is_not_there_but_kept_until_purged() {
     shell.ok(&["bucket", "rm", "bucket"]).await;
 }
 
-/// The fake cluster lacks `PurgeDeleted`, as servers of release 0.9 do.
+/// `rm` took a refusal of `PurgeDeleted` for an older server, and purged without its check. The fake cluster refuses that call.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_trash_of_an_older_cluster_can_be_emptied() {
+async fn a_refused_purge_leaves_the_trash() {
     let shell = Shell::new().await;
     for path in ["/bucket/gone", "/bucket/live"] {
         shell.cluster.client.put(path, "x", Default::default()).await.unwrap();
     }
     shell.ok(&["rm", "dfs://bucket/gone"]).await;
-    shell.ok(&["rm", "-r", "--purge", "--only-deleted", "dfs://bucket/"]).await;
-    shell.fails(3, &["stat", "--deleted", "dfs://bucket/gone"]).await;
+    shell.fails(1, &["rm", "-r", "--purge", "--only-deleted", "dfs://bucket/"]).await;
+    shell.ok(&["stat", "--deleted", "dfs://bucket/gone"]).await;
     shell.ok(&["stat", "dfs://bucket/live"]).await;
 }
 

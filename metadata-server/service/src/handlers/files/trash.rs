@@ -25,7 +25,7 @@ impl Session {
     ) -> Result<v1::DeleteResponse, DfsError> {
         let v1::PurgeDeletedRequest { mutation, path, version, with_moved } = request;
         let moved_marker = if with_moved { 0 } else { self.moved_marker(path.parse()?, version).await? };
-        // Not `failed_precondition`, after which dfsctl takes the cluster for an older one, and purges all.
+        // Not `failed_precondition`, after which dfsctl of 1.0.0-rc.2 purges all.
         if moved_marker != 0 && require_level(&self.local()?, RELEASE_0_12).is_err() {
             let message = "it has versions of a file that was moved, and sparing them needs feature level 12, so it stays";
             return Err(DfsError::new(ErrorCode::VersionMismatch, message));
