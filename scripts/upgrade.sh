@@ -48,7 +48,7 @@ if [ "${1:-}" = --programs ]; then
 fi
 releases=("$@")
 if [ $# -eq 0 ]; then
-  for recorded in "$here"/chaos/released/*/proto; do releases+=("$(basename "$(dirname "$recorded")")"); done
+  for recorded in "$here"/chaos/released/*/data.tar.xz; do releases+=("$(basename "$(dirname "$recorded")")"); done
 fi
 failed=()
 for release in "${releases[@]}"; do

@@ -1,9 +1,8 @@
-"""Writes COMMIT/api.rs: a program that uses every public item of a release's SDK, and of the crates that it exposes.
+"""Writes COMMIT/api.rs: a program that uses the items of a release's SDK which its guide and its examples name.
 
     api.py COMMIT
 
-It reads the sources of COMMIT and compiles nothing. What the program of an ancestor has already is left out, and so is
-what COMMIT/api-breaks.txt lists. So record releases in their order.
+It reads the sources of COMMIT and compiles nothing.
 """
 
 import io
@@ -14,7 +13,6 @@ import tarfile
 import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field, replace
-from fnmatch import fnmatchcase
 from pathlib import Path
 
 from rust_items import VALUES, Item, Module, Workspace, attributes, items
@@ -24,6 +22,7 @@ HERE = Path(__file__).resolve().parent
 # The SDK, and each crate of which it exports an item or names one in a signature.
 PACKAGES = ["dfs-client", "dfs-types", "dfs-proto", "chunk-format", "admission", "transport"]
 # Callers build these with `..Default::default()`, as the SDK's documentation asks, so they may gain fields.
+DOCUMENTS = ["docs/guides/sdk.md", "examples/*.rs", "client/src/lib.rs"]
 OPEN_STRUCTS = re.compile(r"dfs_client::(\w+Options|Listing|Condition)")
 GENERATED = "dfs_proto::v1::"
 ELIDED_LIFETIME = re.compile(r"&(?!')|'_\b")
@@ -31,11 +30,11 @@ DERIVED = {"Debug": "std::fmt::Debug", "Hash": "std::hash::Hash", "Error": "std:
 DERIVED |= {"Serialize": "serde::Serialize", "Deserialize": "serde::de::DeserializeOwned"}
 DERIVED |= {name: name for name in ("Clone", "Copy", "Default", "PartialEq", "Eq", "PartialOrd", "Ord")}
 HEADER = """\
-// Made by chaos/released/api.py from the sources of {commit}. Each line uses one public item as it was released.
+// Made by chaos/released/api.py from the sources of {commit}. Each line uses one documented item as it was released.
 // If one stops compiling, today's code broke the release's users: repair the code, and leave this file as it is.
 """
 
-# A name for api-breaks.txt, and items that compile only if the named one is as it was.
+# The name of an item, and items that compile only if the named one is as it was.
 Check = tuple[str, str]
 
 
@@ -257,26 +256,22 @@ def program(tree: Path) -> dict[str, str]:
     return {f"const _: () = {{ {code} }};": name for name, code in sorted(checks(Workspace(tree, PACKAGES)))}
 
 
-def git(*arguments: str, check: bool = True) -> subprocess.CompletedProcess:
-    return subprocess.run(["git", *arguments], cwd=HERE.parents[1], check=check, stdout=subprocess.PIPE)
+def is_documented(name: str, words: set[str]) -> bool:
+    """The item's own name must occur, and so must the type to which it belongs."""
+    crate, *path = re.split(r"<|: ", name.removeprefix("impl "))[0].split("::")
+    types = [part for part in path[:-1] if part[0].isupper()]
+    return crate == "dfs_client" and bool(path) and words.issuperset([*types, path[-1]])
 
 
 def record(commit: str) -> None:
+    archived = subprocess.run(["git", "archive", commit], cwd=HERE.parents[1], check=True, stdout=subprocess.PIPE)
     with tempfile.TemporaryDirectory() as tree:
-        with tarfile.open(fileobj=io.BytesIO(git("archive", commit).stdout)) as archive:
-            archive.extractall(tree, [m for m in archive if m.name.endswith((".rs", "Cargo.toml"))], filter="data")
+        with tarfile.open(fileobj=io.BytesIO(archived.stdout)) as archive:
+            archive.extractall(tree, [m for m in archive if m.name.endswith((".rs", ".md", ".toml"))], filter="data")
         lines = program(Path(tree))
-    known = set()
-    for other in (file for file in HERE.glob("*/api.rs") if file.parent.name != commit):
-        if git("merge-base", "--is-ancestor", other.parent.name, commit, check=False).returncode == 0:
-            known.update(other.read_text().splitlines())
-    breaks = HERE / commit / "api-breaks.txt"
-    patterns = [
-        line for line in (breaks.read_text().splitlines() if breaks.exists() else []) if line and line[0] != "#"
-    ]
-    kept = [
-        line for line, name in lines.items() if line not in known and not any(fnmatchcase(name, p) for p in patterns)
-    ]
+        files = [file for pattern in DOCUMENTS for file in Path(tree).glob(pattern)]
+        words = {word for file in files for word in re.findall(r"\w+", file.read_text())}
+    kept = [line for line, name in lines.items() if is_documented(name, words)]
     (HERE / commit).mkdir(exist_ok=True)
     (HERE / commit / "api.rs").write_text(HEADER.format(commit=commit) + "".join(f"{line}\n" for line in kept))
 

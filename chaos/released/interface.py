@@ -7,7 +7,6 @@ A line of interface.txt is `KIND SUBJECT: NAME...`. `record.py` writes it with t
 
 import re
 import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -168,29 +167,6 @@ def read(path: Path) -> Iterator[Name]:
         yield from (Name(kind, subject, name) for name in tail.split())
 
 
-def is_alias(programs: Programs, name: Name) -> bool:
-    """Whether a program still accepts a name that it does not list. No probe gets past the parser."""
-    command = name.subject.split()
-    if name.kind == "command":
-        return programs.run(*command, name.name, "--help").returncode == 0 and not takes_any_word(programs, command)
-    if name.kind == "flag":
-        # The parser would take `-q=0` for three flags.
-        flag = f"{name.name}=0" if name.name.startswith("--") else name.name
-        said = programs.run(*command, flag, "--help").stderr
-        return b"unexpected argument" not in said and b"unrecognized subcommand" not in said
-    if name.kind == "setting":
-        with tempfile.NamedTemporaryFile("w", suffix=".toml") as file:
-            print(f"{name.name} = 0", file=file, flush=True)
-            action = "ls" if command == ["dfsctl"] else "--print-config"
-            said = programs.run(*command, "--config", file.name, action).stderr
-        return b"there is no setting" not in said and b"unknown field" not in said
-    return False
-
-
-def takes_any_word(programs: Programs, command: list[str]) -> bool:
-    return programs.run(*command, "no-such-command", "--help").returncode == 0
-
-
 def main(folder: str, cluster: str, *recorded: str) -> None:
     programs = Programs(Path(folder), Path(cluster))
     today = names(programs, Path(__file__).resolve().parents[2])
@@ -198,11 +174,9 @@ def main(folder: str, cluster: str, *recorded: str) -> None:
     for path in map(Path, recorded):
         promised = set(read(path))
         print(f"  {path.parent.name}: {len(promised)} names")
-        for name in sorted(promised - today):
-            if not is_alias(programs, name):
-                lost.append(f"{path.parent.name} had {name.kind} {name.subject}: {name.name}")
+        lost += [f"{path.parent.name} had {name.kind} {name.subject}: {name.name}" for name in sorted(promised - today)]
     if lost:
-        sys.exit("\n".join([*lost, "A released name stays: restore it, or keep it as an alias."]))
+        sys.exit("\n".join([*lost, "A released name stays: restore it."]))
 
 
 if __name__ == "__main__":

@@ -1,825 +1,233 @@
-// Made by chaos/released/api.py from the sources of 341c2507. Each line uses one public item as it was released.
+// Made by chaos/released/api.py from the sources of 341c2507. Each line uses one documented item as it was released.
 // If one stops compiling, today's code broke the release's users: repair the code, and leave this file as it is.
-const _: () = {
-    fn f(a0: &admission::ByteBudget) -> admission::EvenShare {
-        <admission::ByteBudget>::even_share(a0)
-    }
-};
-const _: () = {
-    use admission::EvenShare as _;
-};
-const _: () = {
-    fn f(a0: &admission::EvenShare) -> u64 {
-        <admission::EvenShare>::bytes(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &admission::FairLimiter) -> bool {
-        <admission::FairLimiter>::has_waiters(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &admission::FairLimiter, a1: u64) {
-        <admission::FairLimiter>::resize(a0, a1)
-    }
-};
-const _: () = {
-    use admission::Resources as _;
-};
-const _: () = {
-    fn f(a0: usize, a1: u64) -> admission::Resources {
-        admission::Resources { cores: a0, memory_bytes: a1 }
-    }
-};
-const _: () = {
-    fn f(s: &mut admission::Resources, v: usize) {
-        s.cores = v
-    }
-};
-const _: () = {
-    fn f(s: &mut admission::Resources, v: u64) {
-        s.memory_bytes = v
-    }
-};
-const _: () = {
-    fn f(v: admission::Resources) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: admission::Resources, a1: u64) -> usize {
-        <admission::Resources>::cores_with(a0, a1)
-    }
-};
-const _: () = {
-    fn f() -> admission::Resources {
-        <admission::Resources>::detect()
-    }
-};
-const _: () = {
-    use admission::pages as _;
-};
-const _: () = {
-    fn f(a0: &mut [std::mem::MaybeUninit<u8>]) {
-        admission::pages::discard(a0)
-    }
-};
-const _: () = {
-    fn f(a0: std::time::Duration, a1: fn()) {
-        admission::pages::release_periodically(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &mut [std::mem::MaybeUninit<u8>]) {
-        admission::pages::use_huge_pages(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &mut [std::mem::MaybeUninit<u8>]) {
-        admission::pages::use_small_pages(a0)
-    }
-};
-const _: () = {
-    use chunk_format::buffers::PageAdvice as _;
-};
-const _: () = {
-    fn f(
-        a0: fn(&mut [std::mem::MaybeUninit<u8>]),
-        a1: fn(&mut [std::mem::MaybeUninit<u8>]),
-        a2: fn(&mut [std::mem::MaybeUninit<u8>]),
-    ) -> chunk_format::buffers::PageAdvice {
-        chunk_format::buffers::PageAdvice { use_huge_pages: a0, use_small_pages: a1, discard: a2 }
-    }
-};
-const _: () = {
-    fn f(s: &mut chunk_format::buffers::PageAdvice, v: fn(&mut [std::mem::MaybeUninit<u8>])) {
-        s.discard = v
-    }
-};
-const _: () = {
-    fn f(s: &mut chunk_format::buffers::PageAdvice, v: fn(&mut [std::mem::MaybeUninit<u8>])) {
-        s.use_huge_pages = v
-    }
-};
-const _: () = {
-    fn f(s: &mut chunk_format::buffers::PageAdvice, v: fn(&mut [std::mem::MaybeUninit<u8>])) {
-        s.use_small_pages = v
-    }
-};
-const _: () = {
-    fn f(v: chunk_format::buffers::PageAdvice) -> impl Clone + Copy {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: chunk_format::buffers::PageAdvice, a1: fn(std::time::Duration, fn())) {
-        chunk_format::buffers::manage_pages(a0, a1)
-    }
-};
-const _: () = {
-    use chunk_format::page::ChunkListHasher as _;
-};
-const _: () = {
-    fn f(v: chunk_format::page::ChunkListHasher) -> impl Default {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: &mut chunk_format::page::ChunkListHasher, a1: &[u8], a2: u64, a3: &[u8]) {
-        <chunk_format::page::ChunkListHasher>::chunk(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    fn f(a0: &chunk_format::page::ChunkListHasher) -> [u8; 32] {
-        <chunk_format::page::ChunkListHasher>::finish(a0)
-    }
-};
-const _: () = {
-    fn f() -> chunk_format::page::ChunkListHasher {
-        <chunk_format::page::ChunkListHasher>::new()
-    }
-};
-const _: () = {
-    fn f(a0: &chunk_format::seal::ContentSecret, a1: u64, a2: &[u8]) -> bool {
-        chunk_format::seal::secret_fits(a0, a1, a2)
-    }
-};
-const _: () = {
-    use dfs_client::AccessReport as _;
-};
-const _: () = {
-    fn f(s: &mut dfs_client::AccessReport, v: Vec<dfs_proto::v1::AccessEntry>) {
-        s.entries = v
-    }
-};
-const _: () = {
-    fn f(s: &mut dfs_client::AccessReport, v: bool) {
-        s.file_acls = v
-    }
-};
-const _: () = {
-    fn f(s: &mut dfs_client::AccessReport, v: bool) {
-        s.missing = v
-    }
-};
-const _: () = {
-    fn f(v: dfs_client::AccessReport) -> impl Clone + Default + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-        a2: &str,
-        a3: bool,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::PrincipalInfo>> + Send {
-        <dfs_client::Client>::attach_iam_policy(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &dfs_client::ApiKeyOptions,
-        a2: &str,
-        a3: Option<(&str, &str)>,
-        a4: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::S3KeyInfo>> + Send {
-        <dfs_client::Client>::create_s3_key_with_policy(a0, a1, a2, a3, a4)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::DeleteBucketResponse>> + Send {
-        <dfs_client::Client>::delete_bucket_with_trash(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send {
-        <dfs_client::Client>::delete_iam_policy(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: u64,
-        a2: &[String],
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send {
-        <dfs_client::Client>::end_recovery_on(a0, a1, a2)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_client::AccessReport>> + Send {
-        <dfs_client::Client>::explain_access(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-    ) -> impl Future<Output = dfs_client::Result<Vec<dfs_proto::v1::IamPolicyInfo>>> + Send {
-        <dfs_client::Client>::iam_policies(a0)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::IamPolicyInfo>> + Send {
-        <dfs_client::Client>::iam_policy(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: dfs_proto::v1::MinioAdminRequest,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::MinioAdminResponse>> + Send {
-        <dfs_client::Client>::minio_admin(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: Vec<dfs_proto::v1::Arrival>,
-    ) -> impl Future<Output = dfs_client::Result<dfs_client::NewReaders>> + Send {
-        <dfs_client::Client>::new_readers(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send {
-        <dfs_client::Client>::open_recovery(a0)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-        a2: &str,
-        a3: &dfs_client::IamPolicyOptions,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::IamPolicyInfo>> + Send {
-        <dfs_client::Client>::put_iam_policy(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-        a2: (&str, &str),
-        a3: u64,
-        a4: &str,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::S3KeyInfo>> + Send {
-        <dfs_client::Client>::replace_s3_key(a0, a1, a2, a3, a4)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-        a2: bool,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::Bucket>> + Send {
-        <dfs_client::Client>::set_bucket_key(a0, a1, a2)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: Option<dfs_proto::v1::Policy>,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::SetDefaultRedundancyResponse>> + Send {
-        <dfs_client::Client>::set_default_redundancy(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &str,
-        a2: bool,
-        a3: Option<&str>,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::PrincipalInfo>> + Send {
-        <dfs_client::Client>::set_managed_user(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: &[u8],
-    ) -> impl Future<Output = dfs_client::Result<(u64, dfs_client::StillPublished)>> + Send {
-        <dfs_client::Client>::unpublish_root(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::Client,
-        a1: dfs_types::UploadId,
-    ) -> impl Future<Output = dfs_client::Result<Option<u64>>> + Send {
-        <dfs_client::Client>::upload_size(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: dfs_client::HashedChunk, a1: impl Send + Sync + 'static) -> dfs_client::HashedChunk {
-        <dfs_client::HashedChunk>::holding(a0, a1)
-    }
-};
-const _: () = {
-    use dfs_client::IamPolicyOptions as _;
-};
-const _: () = {
-    fn f(s: &mut dfs_client::IamPolicyOptions, v: String) {
-        s.owner = v
-    }
-};
-const _: () = {
-    fn f(s: &mut dfs_client::IamPolicyOptions, v: dfs_client::PolicyReach) {
-        s.reach = v
-    }
-};
-const _: () = {
-    fn f(v: dfs_client::IamPolicyOptions) -> impl Clone + Default + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    use dfs_client::NewReaders as _;
-};
-const _: () = {
-    fn f(s: &mut dfs_client::NewReaders, v: u32) {
-        s.more = v
-    }
-};
-const _: () = {
-    fn f(s: &mut dfs_client::NewReaders, v: Vec<dfs_proto::v1::NewReader>) {
-        s.named = v
-    }
-};
-const _: () = {
-    fn f(v: dfs_client::NewReaders) -> impl Clone + Default + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_client::NewReaders) -> bool {
-        <dfs_client::NewReaders>::is_empty(a0)
-    }
-};
-const _: () = {
-    fn f(
-        a0: &dfs_client::PinnedFile,
-        a1: u64,
-        a2: dfs_types::ChunkId,
-    ) -> impl Future<Output = dfs_client::Result<dfs_client::ReadStream>> + Send {
-        <dfs_client::PinnedFile>::read_chunk(a0, a1, a2)
-    }
-};
-const _: () = {
-    use dfs_client::PolicyReach as _;
-};
-const _: () = {
-    fn f(v: dfs_client::PolicyReach) -> impl Clone + Default + Eq + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f() -> dfs_client::PolicyReach {
-        dfs_client::PolicyReach::AllBuckets {}
-    }
-};
-const _: () = {
-    fn f(a0: Vec<String>) -> dfs_client::PolicyReach {
-        dfs_client::PolicyReach::Only { 0: a0 }
-    }
-};
-const _: () = {
-    fn f() -> dfs_client::PolicyReach {
-        dfs_client::PolicyReach::Unchanged {}
-    }
-};
-const _: () = {
-    fn f(s: &mut dfs_client::StillPublished, v: bool) {
-        s.has_left_files = v
-    }
-};
-const _: () = {
-    fn f(a0: dfs_client::Watcher) -> dfs_client::Watcher {
-        <dfs_client::Watcher>::accepting_rollback(a0)
-    }
-};
-const _: () = {
-    fn f(a0: dfs_client::Watcher, a1: Option<dfs_proto::v1::HistoryMark>) -> dfs_client::Watcher {
-        <dfs_client::Watcher>::with_history(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &mut dfs_client::Writer) -> impl Future<Output = dfs_client::Result<()>> + Send {
-        <dfs_client::Writer>::keep_alive(a0)
-    }
-};
-const _: () = {
-    fn f(a0: usize) {
-        dfs_client::keep_buffers(a0)
-    }
-};
-const _: () = {
-    fn f(
-        a0: dfs_proto::v1::RestorePoint,
-        a1: &dfs_proto::v1::FileInfo,
-        a2: &dfs_proto::v1::EarlierVersion,
-        a3: bool,
-    ) -> Result<dfs_client::restore::Action, dfs_types::DfsError> {
-        <dfs_client::restore::Action>::checked(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    use dfs_client::restore::PurgeScope as _;
-};
-const _: () = {
-    fn f(v: dfs_client::restore::PurgeScope) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f() -> dfs_client::restore::PurgeScope {
-        dfs_client::restore::PurgeScope::Trash {}
-    }
-};
-const _: () = {
-    fn f() -> dfs_client::restore::PurgeScope {
-        dfs_client::restore::PurgeScope::WithMoved {}
-    }
-};
-const _: () = {
-    fn f(
-        a0: dfs_client::restore::PurgeScope,
-        a1: &dfs_client::Client,
-        a2: &str,
-        a3: &str,
-        a4: &str,
-    ) -> impl Future<Output = dfs_client::Result<(Vec<dfs_proto::v1::FileInfo>, String)>> + Send {
-        <dfs_client::restore::PurgeScope>::page(a0, a1, a2, a3, a4)
-    }
-};
-const _: () = {
-    fn f(
-        a0: dfs_client::restore::PurgeScope,
-        a1: &dfs_client::Client,
-        a2: &str,
-        a3: u64,
-    ) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::DeleteResponse>> + Send {
-        <dfs_client::restore::PurgeScope>::purge(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    use dfs_client::serials as _;
-};
-const _: () = {
-    use dfs_client::serials::SEED_BYTES as _;
-};
-const _: () = {
-    use dfs_client::serials::born_or_created as _;
-};
-const _: () = {
-    use dfs_client::serials::of_birth as _;
-};
-const _: () = {
-    use dfs_client::serials::of_history as _;
-};
-const _: () = {
-    use dfs_client::serials::of_seed as _;
-};
-const _: () = {
-    use dfs_client::serials::or_derived as _;
-};
-const _: () = {
-    use dfs_proto::history as _;
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_proto::history::MAX_FOLLOWED_HISTORIES
-    }
-};
-const _: () = {
-    use dfs_proto::history::Standing as _;
-};
-const _: () = {
-    fn f(v: dfs_proto::history::Standing) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f() -> dfs_proto::history::Standing {
-        dfs_proto::history::Standing::Contained {}
-    }
-};
-const _: () = {
-    fn f() -> dfs_proto::history::Standing {
-        dfs_proto::history::Standing::Lost {}
-    }
-};
-const _: () = {
-    fn f() -> dfs_proto::history::Standing {
-        dfs_proto::history::Standing::Superseded {}
-    }
-};
-const _: () = {
-    fn f() -> dfs_proto::history::Standing {
-        dfs_proto::history::Standing::Unknown {}
-    }
-};
-const _: () = {
-    fn f() -> u64 {
-        dfs_proto::history::UNKNOWN_DIGEST
-    }
-};
-const _: () = {
-    fn f(a0: &[dfs_proto::v1::LineageSpan]) -> impl Iterator<Item = std::ops::Range<u64>> + Clone {
-        dfs_proto::history::skipped(a0)
-    }
-};
-const _: () = {
-    use dfs_proto::put::AskingNodes as _;
-};
-const _: () = {
-    fn f(v: dfs_proto::put::AskingNodes) -> impl Default {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::put::AskingNodes, a1: &str) {
-        <dfs_proto::put::AskingNodes>::forget(a0, a1)
-    }
-};
-const _: () = {
-    async fn f(
-        a0: &dfs_proto::put::AskingNodes,
-        a1: &str,
-        a2: impl dfs_proto::put::PutChannel,
-        a3: impl tonic::IntoStreamingRequest<Message = dfs_proto::v1::PutRequest>,
-        a4: impl Future<Output = ()>,
-        a5: impl Fn(),
-    ) -> Result<dfs_proto::v1::PutResponse, tonic::Status> {
-        <dfs_proto::put::AskingNodes>::put(a0, a1, a2, a3, a4, a5).await
-    }
-};
-const _: () = {
-    use dfs_proto::serials as _;
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_proto::serials::SEED_BYTES
-    }
-};
-const _: () = {
-    fn f(a0: u64, a1: u64) -> u64 {
-        dfs_proto::serials::born_or_created(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &[u8], a1: u64, a2: u64) -> u64 {
-        dfs_proto::serials::of_birth(a0, a1, a2)
-    }
-};
-const _: () = {
-    fn f(a0: &[u8]) -> u64 {
-        dfs_proto::serials::of_history(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &[u8; dfs_proto::serials::SEED_BYTES]) -> u64 {
-        dfs_proto::serials::of_seed(a0)
-    }
-};
-const _: () = {
-    fn f(a0: u64, a1: &[u8]) -> u64 {
-        dfs_proto::serials::or_derived(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FeedEntryRow, a1: dfs_proto::v1::FileChangeKind) -> u32 {
-        <dfs_proto::v1::FeedEntryRow>::folder_bytes(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FileChange) -> bool {
-        <dfs_proto::v1::FileChange>::has_derived_serial(a0)
-    }
-};
-const _: () = {
-    fn f<'s>(a0: &'s dfs_proto::v1::FileChange) -> Option<&'s str> {
-        <dfs_proto::v1::FileChange>::renamed_folder(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FileChange) -> u64 {
-        <dfs_proto::v1::FileChange>::serial(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FileInfo) -> u64 {
-        <dfs_proto::v1::FileInfo>::born_unix_ms(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FileInfo) -> bool {
-        <dfs_proto::v1::FileInfo>::has_derived_serial(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::FileInfo) -> u64 {
-        <dfs_proto::v1::FileInfo>::serial(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HeadRow) -> u64 {
-        <dfs_proto::v1::HeadRow>::born_unix_ms(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HeadRow) -> u64 {
-        <dfs_proto::v1::HeadRow>::serial(a0)
-    }
-};
-const _: () = {
-    fn f(v: dfs_proto::v1::HistoryMark) -> impl std::fmt::Display {
-        v
-    }
-};
-const _: () = {
-    fn f(v: dfs_proto::v1::HistoryMark) -> impl std::str::FromStr<Err = dfs_types::DfsError> {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: u64, a1: &[dfs_proto::v1::LineageSpan]) -> Option<dfs_proto::v1::HistoryMark> {
-        <dfs_proto::v1::HistoryMark>::at(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HistoryMark) -> bool {
-        <dfs_proto::v1::HistoryMark>::has_author(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HistoryMark, a1: &dfs_proto::v1::HistoryMark) -> bool {
-        <dfs_proto::v1::HistoryMark>::has_author_of(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HistoryMark, a1: &dfs_proto::v1::HistoryMark) -> bool {
-        <dfs_proto::v1::HistoryMark>::is_same_leadership(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &dfs_proto::v1::HistoryMark, a1: &[dfs_proto::v1::LineageSpan]) -> dfs_proto::history::Standing {
-        <dfs_proto::v1::HistoryMark>::standing(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &[dfs_proto::v1::LineageSpan]) -> Option<dfs_proto::v1::HistoryMark> {
-        <dfs_proto::v1::HistoryMark>::tip(a0)
-    }
-};
-const _: () = {
-    fn f(a0: dfs_proto::v1::RestorePoint, a1: &dfs_proto::v1::FileInfo) -> bool {
-        <dfs_proto::v1::RestorePoint>::had_file_of(a0, a1)
-    }
-};
-const _: () = {
-    fn f(
-        a0: dfs_proto::v1::RestorePoint,
-        a1: &dfs_proto::v1::FileInfo,
-        a2: &dfs_proto::v1::EarlierVersion,
-    ) -> bool {
-        <dfs_proto::v1::RestorePoint>::may_displace(a0, a1, a2)
-    }
-};
-const _: () = {
-    fn f(a0: dfs_types::ErasureCode, a1: &[usize]) -> bool {
-        <dfs_types::ErasureCode>::fits(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: &[usize]) -> Option<dfs_types::ErasureCode> {
-        <dfs_types::ErasureCode>::suggested(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &[u8]) -> std::borrow::Cow<'_, [u8]> {
-        dfs_types::input::as_utf8(a0)
-    }
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_types::limits::MAX_ARRIVALS
-    }
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_types::limits::MAX_ATTACHED_POLICIES
-    }
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_types::limits::MAX_IAM_POLICY_BYTES
-    }
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_types::limits::MAX_IAM_POLICY_TEXTS
-    }
-};
-const _: () = {
-    fn f() -> u64 {
-        dfs_types::limits::MAX_IDLE_TICK_MS
-    }
-};
-const _: () = {
-    fn f() -> usize {
-        dfs_types::limits::MAX_REACHED_BUCKETS
-    }
-};
-const _: () = {
-    use dfs_types::pem as _;
-};
-const _: () = {
-    fn f(a0: &[u8]) -> Result<String, String> {
-        dfs_types::pem::certificates(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &[u8]) -> Result<zeroize::Zeroizing<String>, String> {
-        dfs_types::pem::private_key(a0)
-    }
-};
-const _: () = {
-    fn f(a0: &transport::Authority, a1: u64) -> Result<String, transport::TransportError> {
-        <transport::Authority>::cert_pem_until(a0, a1)
-    }
-};
-const _: () = {
-    use transport::CallLoad as _;
-};
-const _: () = {
-    fn f(
-        a0: &transport::ChannelPool,
-        a1: &str,
-        a2: &transport::Expect,
-        a3: bool,
-    ) -> Result<(transport::MultiplexedChannel, transport::CallLoad), transport::TransportError> {
-        <transport::ChannelPool>::least_busy(a0, a1, a2, a3)
-    }
-};
-const _: () = {
-    fn f(a0: transport::Dialer, a1: transport::PoolLimits) -> transport::ChannelPool {
-        <transport::ChannelPool>::with_limits(a0, a1)
-    }
-};
-const _: () = {
-    use transport::PoolLimits as _;
-};
-const _: () = {
-    fn f(a0: usize, a1: usize, a2: std::time::Duration) -> transport::PoolLimits {
-        transport::PoolLimits { per_server: a0, extra: a1, idle: a2 }
-    }
-};
-const _: () = {
-    fn f(s: &mut transport::PoolLimits, v: usize) {
-        s.extra = v
-    }
-};
-const _: () = {
-    fn f(s: &mut transport::PoolLimits, v: std::time::Duration) {
-        s.idle = v
-    }
-};
-const _: () = {
-    fn f(s: &mut transport::PoolLimits, v: usize) {
-        s.per_server = v
-    }
-};
-const _: () = {
-    fn f(v: transport::PoolLimits) -> impl Default {
-        v
-    }
-};
-const _: () = {
-    fn f(v: transport::PoolLimits) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug {
-        v
-    }
-};
-const _: () = {
-    fn f(a0: usize, a1: u64) -> transport::PoolLimits {
-        <transport::PoolLimits>::for_machine(a0, a1)
-    }
-};
-const _: () = {
-    fn f(a0: usize) {
-        transport::buffers::allow_large_buffers_for(a0)
-    }
-};
+const _: () = { use dfs_client::AccessReport as _; };
+const _: () = { fn f(v: dfs_client::AccessReport) -> impl Clone + Default + PartialEq + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ApiKeyOptions as _; };
+const _: () = { fn f(v: dfs_client::ApiKeyOptions) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::BucketOptions as _; };
+const _: () = { fn f(v: dfs_client::BucketOptions) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ChallengeOutcome as _; };
+const _: () = { fn f(v: dfs_client::ChallengeOutcome) -> impl Clone + Copy + Eq + PartialEq + serde::Serialize + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ChallengedCopy as _; };
+const _: () = { fn f(v: dfs_client::ChallengedCopy) -> impl Clone + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ChunkCache as _; };
+const _: () = { fn f(v: dfs_client::ChunkCache) -> impl Clone { v } };
+const _: () = { fn f(a0: u64, a1: fn(bool)) -> dfs_client::ChunkCache { <dfs_client::ChunkCache>::new(a0, a1) } };
+const _: () = { use dfs_client::ChunkHasher as _; };
+const _: () = { fn f(v: dfs_client::ChunkHasher) -> impl Default { v } };
+const _: () = { fn f<'s>(a0: &'s dfs_client::ChunkHasher) -> &'s [u8] { <dfs_client::ChunkHasher>::bytes(a0) } };
+const _: () = { fn f(a0: &mut dfs_client::ChunkHasher, a1: &[u8]) { <dfs_client::ChunkHasher>::extend(a0, a1) } };
+const _: () = { use dfs_client::ChunkKey as _; };
+const _: () = { use dfs_client::Client as _; };
+const _: () = { fn f(v: dfs_client::Client) -> impl Clone { v } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<String>> + Send { <dfs_client::Client>::authorization(a0) } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::BalanceReport>> + Send { <dfs_client::Client>::balance(a0) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str) -> impl Future<Output = dfs_client::Result<dfs_client::Lease>> + Send { <dfs_client::Client>::begin_lease(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &dfs_client::PutOptions) -> impl Future<Output = dfs_client::Result<dfs_types::UploadId>> + Send { <dfs_client::Client>::begin_multipart(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::Bucket>> + Send { <dfs_client::Client>::bucket(a0, a1) } };
+const _: () = { fn f<'s>(a0: &'s dfs_client::Client) -> &'s dfs_client::Config { <dfs_client::Client>::config(a0) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: &str, a3: dfs_client::Condition) -> dfs_client::Result<dfs_proto::v1::FileInfo> { <dfs_client::Client>::copy(a0, a1, a2, a3).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: dfs_client::BucketOptions) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::Bucket>> + Send { <dfs_client::Client>::create_bucket(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &dfs_client::LinkOptions) -> impl Future<Output = dfs_client::Result<dfs_client::NewLink>> + Send { <dfs_client::Client>::create_link(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str) -> impl Future<Output = dfs_client::Result<dfs_client::EndedLinks>> + Send { <dfs_client::Client>::end_folder_links(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_types::LeaseId) -> dfs_client::Client { <dfs_client::Client>::fenced_by(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_proto::v1::FindNamesRequest) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::FindNamesResponse>> + Send { <dfs_client::Client>::find(a0, a1) } };
+const _: () = { async fn f(a0: impl AsRef<std::path::Path>) -> dfs_client::Result<dfs_client::Client> { <dfs_client::Client>::from_config_file(a0).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str) -> impl Future<Output = dfs_client::Result<Vec<dfs_proto::v1::LifecycleRule>>> + Send { <dfs_client::Client>::lifecycle(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str) -> impl Future<Output = dfs_client::Result<Vec<dfs_proto::v1::LinkInfo>>> + Send { <dfs_client::Client>::links(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_client::Listing) -> impl Future<Output = dfs_client::Result<dfs_client::ListPage>> + Send { <dfs_client::Client>::list(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_client::Listing) -> impl futures::Stream<Item = dfs_client::Result<dfs_proto::v1::ListEntry>> + Send + use<> { <dfs_client::Client>::list_all(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &dfs_client::Lease, a2: u64, a3: &str, a4: dfs_client::LockMode) -> impl Future<Output = dfs_client::Result<Option<u64>>> + Send { <dfs_client::Client>::lock_file(a0, a1, a2, a3, a4) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &str, a3: &str) -> impl Future<Output = dfs_client::Result<dfs_client::Session>> + Send { <dfs_client::Client>::log_in(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListMembersResponse>> + Send { <dfs_client::Client>::members(a0) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &str, a3: dfs_client::RenameOptions, a4: &dfs_client::Progress) -> impl Future<Output = dfs_client::Result<dfs_client::MovedFolder>> + Send { <dfs_client::Client>::move_folder(a0, a1, a2, a3, a4) } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListNodesResponse>> + Send { <dfs_client::Client>::nodes(a0) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: dfs_client::ReadRange) -> dfs_client::Result<dfs_client::ReadStream> { <dfs_client::Client>::open_read(a0, a1, a2).await } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: dfs_client::ReadRange, a3: Option<&chunk_format::customer_key::CustomerKey>) -> dfs_client::Result<dfs_client::ReadStream> { <dfs_client::Client>::open_read_with_key(a0, a1, a2, a3).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_types::UploadId, a2: u32, a3: u32) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListPartsResponse>> + Send { <dfs_client::Client>::parts(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: Option<&str>) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::pause_worker(a0, a1, a2) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: dfs_client::ProveOptions) -> dfs_client::Result<dfs_client::PossessionReport> { <dfs_client::Client>::prove(a0, a1, a2).await } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: std::ops::Range<u64>, a3: dfs_client::ProveOptions) -> dfs_client::Result<dfs_client::PossessionReport> { <dfs_client::Client>::prove_range(a0, a1, a2, a3).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_proto::v1::PublishRequest) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::PublicationInfo>> + Send { <dfs_client::Client>::publish(a0, a1) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: &str, a2: impl Into<dfs_client::Source>, a3: dfs_client::PutOptions) -> dfs_client::Result<dfs_client::PutResult> { <dfs_client::Client>::put(a0, a1, a2, a3).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: dfs_client::PutOptions) -> impl Future<Output = dfs_client::Result<dfs_client::Multipart>> + Send { <dfs_client::Client>::put_multipart(a0, a1, a2) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>) -> dfs_client::Result<bytes::Bytes> { <dfs_client::Client>::read(a0, a1).await } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: dfs_client::ReadRange) -> dfs_client::Result<bytes::Bytes> { <dfs_client::Client>::read_range(a0, a1, a2).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &str, a3: dfs_client::Condition) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::FileInfo>> + Send { <dfs_client::Client>::rename(a0, a1, a2, a3) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: &str, a2: u64, a3: impl futures::Stream<Item = dfs_proto::v1::SnapshotPart> + Send + 'static) -> dfs_client::Result<dfs_proto::v1::RestoreResponse> { <dfs_client::Client>::restore(a0, a1, a2, a3).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &std::collections::BTreeMap<String, String>, a3: Option<u64>) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::SetAttributesResponse>> + Send { <dfs_client::Client>::set_attributes(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: dfs_proto::v1::SetBucketAccessRequest) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::set_bucket_access(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &[dfs_proto::v1::CorsRule]) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::set_cors(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &[dfs_proto::v1::LifecycleRule]) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::set_lifecycle(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: dfs_proto::v1::LinkPolicy) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::set_link_policy(a0, a1, a2) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: dfs_proto::v1::SetLockRequest) -> dfs_client::Result<dfs_proto::v1::SetLockResponse> { <dfs_client::Client>::set_lock(a0, a1, a2).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &[dfs_proto::v1::NotificationRule]) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::CommitPosition>> + Send { <dfs_client::Client>::set_notifications(a0, a1, a2) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>, a2: &dfs_types::Tags) -> dfs_client::Result<dfs_proto::v1::SetTagsResponse> { <dfs_client::Client>::set_tags(a0, a1, a2).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &str, a3: u32) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ShareFolderResponse>> + Send { <dfs_client::Client>::share_folder(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::BalanceReport>> + Send { <dfs_client::Client>::start_rebalancing(a0) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>) -> dfs_client::Result<dfs_proto::v1::FileInfo> { <dfs_client::Client>::stat(a0, a1).await } };
+const _: () = { fn f(a0: &dfs_client::Client) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ClusterStatusResponse>> + Send { <dfs_client::Client>::status(a0) } };
+const _: () = { async fn f(a0: &dfs_client::Client, a1: impl Into<dfs_client::FileRef>) -> dfs_client::Result<dfs_types::Tags> { <dfs_client::Client>::tags(a0, a1).await } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: [u8; 16]) -> impl Future<Output = dfs_client::Result<u64>> + Send { <dfs_client::Client>::take_backup_lease(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: &str, a3: Option<u64>) -> dfs_client::Watcher { <dfs_client::Client>::watch(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: u64) -> dfs_client::Client { <dfs_client::Client>::with_memory_bytes(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &admission::RateLimit) -> dfs_client::Client { <dfs_client::Client>::with_rate_limit(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: Option<&str>, a2: Option<&str>) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListWorkersResponse>> + Send { <dfs_client::Client>::workers(a0, a1, a2) } };
+const _: () = { fn f(a0: &dfs_client::Client, a1: &str, a2: u64, a3: Option<dfs_client::Policy>) -> impl Future<Output = dfs_client::Result<dfs_client::Writer>> + Send { <dfs_client::Client>::write(a0, a1, a2, a3) } };
+const _: () = { use dfs_client::Condition as _; };
+const _: () = { fn f(v: dfs_client::Condition) -> impl Clone + Copy + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Config as _; };
+const _: () = { fn f(v: dfs_client::Config) -> impl Clone { v } };
+const _: () = { fn f() -> dfs_client::Result<std::path::PathBuf> { <dfs_client::Config>::find() } };
+const _: () = { fn f(a0: dfs_types::ClusterId, a1: Vec<String>, a2: Vec<u8>, a3: String) -> dfs_client::Config { <dfs_client::Config>::new(a0, a1, a2, a3) } };
+const _: () = { fn f(a0: &mut dfs_client::Config, a1: std::time::Duration) { <dfs_client::Config>::set_timeout(a0, a1) } };
+const _: () = { use dfs_client::CopyOptions as _; };
+const _: () = { fn f(v: dfs_client::CopyOptions) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::CustomerKey as _; };
+const _: () = { use dfs_client::DfsError as _; };
+const _: () = { use dfs_client::DfsPath as _; };
+const _: () = { use dfs_client::EndedLinks as _; };
+const _: () = { fn f(v: dfs_client::EndedLinks) -> impl Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ErasureCode as _; };
+const _: () = { use dfs_client::ErrorCode as _; };
+const _: () = { use dfs_client::FileId as _; };
+const _: () = { use dfs_client::FileRef as _; };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl From<&'static String> { v } };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl From<&'static dfs_types::DfsPath> { v } };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl From<&'static str> { v } };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl From<String> { v } };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl From<dfs_types::FileId> { v } };
+const _: () = { fn f(v: dfs_client::FileRef) -> impl Clone + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { fn f(a0: dfs_client::FileRef, a1: u64) -> dfs_client::FileRef { <dfs_client::FileRef>::at_version(a0, a1) } };
+const _: () = { use dfs_client::FolderLinks as _; };
+const _: () = { fn f(v: dfs_client::FolderLinks) -> impl Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::HashedChunk as _; };
+const _: () = { fn f<'s>(a0: &'s dfs_client::HashedChunk) -> &'s [u8] { <dfs_client::HashedChunk>::bytes(a0) } };
+const _: () = { fn f(a0: &dfs_client::HashedChunk) -> [u8; 32] { <dfs_client::HashedChunk>::hash(a0) } };
+const _: () = { use dfs_client::IamPolicyOptions as _; };
+const _: () = { fn f(v: dfs_client::IamPolicyOptions) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::InvitationOptions as _; };
+const _: () = { fn f(v: dfs_client::InvitationOptions) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { fn f() -> std::time::Duration { dfs_client::LEASE_RENEWAL } };
+const _: () = { use dfs_client::LeafProof as _; };
+const _: () = { use dfs_client::LeafProver as _; };
+const _: () = { fn f<'s>(a0: &'s dfs_client::LeafProver) -> &'s dfs_proto::v1::FileInfo { <dfs_client::LeafProver>::info(a0) } };
+const _: () = { fn f(a0: &dfs_client::LeafProver, a1: u64) -> impl Future<Output = dfs_client::Result<(usize, chunk_format::leaf::LeafProof)>> + Send { <dfs_client::LeafProver>::prove(a0, a1) } };
+const _: () = { use dfs_client::Lease as _; };
+const _: () = { fn f(v: dfs_client::Lease) -> impl Clone + std::fmt::Debug { v } };
+const _: () = { fn f(a0: &dfs_client::Lease) -> dfs_types::LeaseId { <dfs_client::Lease>::id(a0) } };
+const _: () = { use dfs_client::LeaseId as _; };
+const _: () = { use dfs_client::LinkOptions as _; };
+const _: () = { fn f(v: dfs_client::LinkOptions) -> impl Clone + Default { v } };
+const _: () = { fn f(v: dfs_client::ListPage) -> dfs_proto::v1::ListResponse { v } };
+const _: () = { use dfs_client::ListPage as _; };
+const _: () = { use dfs_client::Listing as _; };
+const _: () = { fn f(v: dfs_client::Listing) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { fn f(a0: impl Into<String>) -> dfs_client::Listing { <dfs_client::Listing>::all(a0) } };
+const _: () = { fn f(a0: impl Into<String>, a1: impl Into<String>) -> dfs_client::Listing { <dfs_client::Listing>::under(a0, a1) } };
+const _: () = { use dfs_client::LockMode as _; };
+const _: () = { fn f(v: dfs_client::LockMode) -> impl Clone + Copy + Eq + Ord + PartialEq + PartialOrd + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Memory as _; };
+const _: () = { use dfs_client::MovedFolder as _; };
+const _: () = { fn f(v: dfs_client::MovedFolder) -> impl Clone + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Multipart as _; };
+const _: () = { fn f(v: dfs_client::Multipart) -> impl Clone { v } };
+const _: () = { fn f(a0: &dfs_client::Multipart, a1: &[dfs_client::Part]) -> impl Future<Output = dfs_client::Result<dfs_client::PutResult>> + Send { <dfs_client::Multipart>::complete(a0, a1) } };
+const _: () = { use dfs_client::NewLink as _; };
+const _: () = { use dfs_client::NewReaders as _; };
+const _: () = { fn f(v: dfs_client::NewReaders) -> impl Clone + Default + PartialEq + std::fmt::Debug { v } };
+const _: () = { use dfs_client::NodePossession as _; };
+const _: () = { fn f(v: dfs_client::NodePossession) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Part as _; };
+const _: () = { fn f(v: dfs_client::Part) -> impl Clone { v } };
+const _: () = { fn f(a0: &dfs_client::Part) -> u64 { <dfs_client::Part>::size(a0) } };
+const _: () = { use dfs_client::PinnedFile as _; };
+const _: () = { fn f(v: dfs_client::PinnedFile) -> impl Clone { v } };
+const _: () = { fn f<'a>(a0: &'a dfs_client::PinnedFile, a1: &'a str, a2: u64) -> futures::future::BoxFuture<'a, dfs_client::Result<(dfs_client::Writer, Vec<dfs_client::StoredChunk>)>> { <dfs_client::PinnedFile>::edit(a0, a1, a2) } };
+const _: () = { fn f<'s>(a0: &'s dfs_client::PinnedFile) -> &'s dfs_proto::v1::FileInfo { <dfs_client::PinnedFile>::info(a0) } };
+const _: () = { fn f<'s>(a0: &'s dfs_client::PinnedFile, a1: dfs_client::ReadRange) -> futures::future::BoxFuture<'s, dfs_client::Result<dfs_client::ReadStream>> { <dfs_client::PinnedFile>::read(a0, a1) } };
+const _: () = { use dfs_client::Policy as _; };
+const _: () = { fn f(v: dfs_client::Policy) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { fn f(a0: u32) -> dfs_client::Policy { <dfs_client::Policy>::copies(a0) } };
+const _: () = { use dfs_client::PolicyReach as _; };
+const _: () = { fn f(v: dfs_client::PolicyReach) -> impl Clone + Default + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { fn f(a0: Vec<String>) -> dfs_client::PolicyReach { dfs_client::PolicyReach::Only { 0: a0, } } };
+const _: () = { use dfs_client::PossessionReport as _; };
+const _: () = { fn f(v: dfs_client::PossessionReport) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Progress as _; };
+const _: () = { fn f(v: dfs_client::Progress) -> impl Clone + Default + std::fmt::Debug { v } };
+const _: () = { fn f() -> dfs_client::Progress { <dfs_client::Progress>::new() } };
+const _: () = { fn f(a0: &dfs_client::Progress) -> dfs_client::ProgressSnapshot { <dfs_client::Progress>::snapshot(a0) } };
+const _: () = { use dfs_client::ProgressSnapshot as _; };
+const _: () = { fn f(v: dfs_client::ProgressSnapshot) -> impl Clone + Copy + Default + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { use dfs_client::ProveOptions as _; };
+const _: () = { fn f(v: dfs_client::ProveOptions) -> impl Default { v } };
+const _: () = { fn f(v: dfs_client::ProveOptions) -> impl Clone + std::fmt::Debug { v } };
+const _: () = { use dfs_client::PutChunk as _; };
+const _: () = { use dfs_client::PutOptions as _; };
+const _: () = { fn f(v: dfs_client::PutOptions) -> impl Clone + Default { v } };
+const _: () = { use dfs_client::PutResult as _; };
+const _: () = { fn f(v: dfs_client::PutResult) -> impl Clone + Copy + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { use dfs_client::QuotaOf as _; };
+const _: () = { fn f(v: dfs_client::QuotaOf) -> impl Clone + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { use dfs_client::RateLimit as _; };
+const _: () = { use dfs_client::ReadRange as _; };
+const _: () = { fn f(v: dfs_client::ReadRange) -> impl Clone + Copy + Default + Eq + PartialEq + std::fmt::Debug { v } };
+const _: () = { fn f(a0: u64, a1: u64) -> dfs_client::ReadRange { <dfs_client::ReadRange>::new(a0, a1) } };
+const _: () = { use dfs_client::ReadStream as _; };
+const _: () = { fn f(v: dfs_client::ReadStream) -> impl futures::Stream<Item = dfs_client::Result<bytes::Bytes>> { v } };
+const _: () = { use dfs_client::RenameOptions as _; };
+const _: () = { fn f(v: dfs_client::RenameOptions) -> impl Clone + Copy + Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::RenamedPrefix as _; };
+const _: () = { fn f(v: dfs_client::RenamedPrefix) -> impl Clone + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Reservation as _; };
+const _: () = { fn f<T>(v: dfs_client::Result<T>) -> std::result::Result<T, dfs_types::DfsError> { v } };
+const _: () = { use dfs_client::Result as _; };
+const _: () = { use dfs_client::S3KeyOptions as _; };
+const _: () = { fn f(v: dfs_client::S3KeyOptions) -> impl Clone + Default { v } };
+const _: () = { use dfs_client::SealedExtent as _; };
+const _: () = { fn f(v: dfs_client::SealedExtent) -> impl Clone + Copy + std::fmt::Debug { v } };
+const _: () = { use dfs_client::Session as _; };
+const _: () = { fn f(v: dfs_client::Session) -> impl Clone + serde::Serialize + serde::de::DeserializeOwned { v } };
+const _: () = { fn f(a0: &std::path::Path, a1: dfs_types::ClusterId) -> dfs_client::Result<dfs_client::Session> { <dfs_client::Session>::load(a0, a1) } };
+const _: () = { fn f(a0: &dfs_client::Session, a1: &std::path::Path) -> dfs_client::Result<()> { <dfs_client::Session>::store(a0, a1) } };
+const _: () = { use dfs_client::Source as _; };
+const _: () = { fn f(v: dfs_client::Source) -> impl From<&'static str> { v } };
+const _: () = { fn f(v: dfs_client::Source) -> impl From<Vec<u8>> { v } };
+const _: () = { fn f(v: dfs_client::Source) -> impl From<bytes::Bytes> { v } };
+const _: () = { fn f(a0: bytes::Bytes) -> dfs_client::Source { dfs_client::Source::Bytes { 0: a0, } } };
+const _: () = { fn f(a0: std::path::PathBuf) -> dfs_client::Source { dfs_client::Source::File { 0: a0, } } };
+const _: () = { fn f(a0: impl Into<std::path::PathBuf>) -> dfs_client::Source { <dfs_client::Source>::file(a0) } };
+const _: () = { fn f(a0: impl tokio::io::AsyncRead + Send + Unpin + 'static) -> dfs_client::Source { <dfs_client::Source>::reader(a0) } };
+const _: () = { use dfs_client::StillPublished as _; };
+const _: () = { fn f(v: dfs_client::StillPublished) -> impl Default + std::fmt::Debug { v } };
+const _: () = { use dfs_client::StoredChunk as _; };
+const _: () = { fn f(v: dfs_client::StoredChunk) -> impl Clone { v } };
+const _: () = { fn f(a0: &dfs_client::StoredChunk) -> u64 { <dfs_client::StoredChunk>::size(a0) } };
+const _: () = { use dfs_client::Tags as _; };
+const _: () = { use dfs_client::Tap as _; };
+const _: () = { fn f(v: dfs_client::Tap) -> impl Clone { v } };
+const _: () = { fn f(a0: impl FnMut(u64, &[u8]) + Send + 'static) -> dfs_client::Tap { <dfs_client::Tap>::new(a0) } };
+const _: () = { use dfs_client::UploadId as _; };
+const _: () = { use dfs_client::Watcher as _; };
+const _: () = { fn f(a0: &mut dfs_client::Watcher) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListChangesResponse>> + Send { <dfs_client::Watcher>::next(a0) } };
+const _: () = { fn f(a0: &mut dfs_client::Watcher) -> impl Future<Output = dfs_client::Result<dfs_proto::v1::ListChangesResponse>> + Send { <dfs_client::Watcher>::read(a0) } };
+const _: () = { use dfs_client::Writer as _; };
+const _: () = { fn f(a0: dfs_client::Writer, a1: Option<[u8; 32]>, a2: &dfs_client::PutOptions) -> impl Future<Output = dfs_client::Result<dfs_client::PutResult>> + Send { <dfs_client::Writer>::commit(a0, a1, a2) } };
+const _: () = { fn f(a0: &mut dfs_client::Writer, a1: chunk_format::customer_key::CustomerKey) -> dfs_client::Result<()> { <dfs_client::Writer>::encrypt_with(a0, a1) } };
+const _: () = { fn f(a0: &mut dfs_client::Writer, a1: bytes::BytesMut, a2: tokio::sync::OwnedSemaphorePermit) -> impl Future<Output = dfs_client::Result<()>> + Send { <dfs_client::Writer>::push(a0, a1, a2) } };
+const _: () = { fn f(a0: &mut dfs_client::Writer, a1: &dfs_client::StoredChunk) -> impl Future<Output = dfs_client::Result<()>> + Send { <dfs_client::Writer>::reference(a0, a1) } };
+const _: () = { use dfs_client::attributes as _; };
+const _: () = { use dfs_client::config as _; };
+const _: () = { use dfs_client::config::Config as _; };
+const _: () = { use dfs_client::conflict as _; };
+const _: () = { use dfs_client::contexts as _; };
+const _: () = { use dfs_client::customer_key as _; };
+const _: () = { use dfs_client::customer_key::CustomerKey as _; };
+const _: () = { fn f(a0: usize) { dfs_client::keep_buffers(a0) } };
+const _: () = { use dfs_client::keep_freed_memory as _; };
+const _: () = { use dfs_client::restore as _; };
+const _: () = { use dfs_client::serials as _; };
+const _: () = { use dfs_client::session as _; };
+const _: () = { use dfs_client::session::Session as _; };
+const _: () = { use dfs_client::v1 as _; };

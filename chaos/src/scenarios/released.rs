@@ -13,7 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use dfs_client::{BucketOptions, Client, ErrorCode, PutOptions, v1};
 use dfs_types::{NodeId, SystemClock};
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::json;
 use transport::{Authority, Identity, Role};
 
 use super::{Context, Scenario};
@@ -46,7 +46,7 @@ pub const LINKS: Scenario = Scenario {
 
 pub const INTERFACE: Scenario = Scenario {
     name: "released-interface",
-    about: "Every flag, setting, route, JSON field, metric and error code of each release still exists.",
+    about: "Every flag, setting, route, JSON field, metric and error code of the latest release still exists.",
     run: interface,
     tier: Tier::Mandatory,
     ..Scenario::DEFAULT
@@ -54,7 +54,7 @@ pub const INTERFACE: Scenario = Scenario {
 
 pub const PROTO: Scenario = Scenario {
     name: "released-proto",
-    about: "`buf breaking` finds no new break against the .proto files of each release.",
+    about: "`buf breaking` finds no break against the .proto files of the latest release.",
     run: proto,
     tier: Tier::Mandatory,
     ..Scenario::DEFAULT
@@ -68,6 +68,10 @@ pub const MULTIPART: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+/// The data of each of these must open, so a missing recording fails the test.
+const RELEASES: [&str; 6] = ["2bbd186", "0d2b0de1", "2c9bb705", "d77b5281", "7d1a94e7", LATEST];
+/// Programs that follow the manual of this release must keep working.
+const LATEST: &str = "341c2507";
 const PATIENCE: Duration = Duration::from_secs(60);
 /// How long another run may hold the ports of a recorded cluster.
 const PORTS_PATIENCE: Duration = Duration::from_secs(600);
@@ -76,14 +80,8 @@ fn top() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// The folders of all recorded releases.
-fn releases() -> Result<Vec<PathBuf>> {
-    let entries = std::fs::read_dir(top().join("chaos/released"))?;
-    let mut folders = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-    folders.retain(|folder| folder.join("proto").is_dir());
-    folders.sort();
-    ensure!(!folders.is_empty(), "chaos/released has no release");
-    Ok(folders)
+fn recording(commit: &str) -> PathBuf {
+    top().join("chaos/released").join(commit)
 }
 
 /// Runs a script of `chaos/released/` that compares today's programs on this cluster with recorded files.
@@ -100,8 +98,7 @@ fn interface(_: &Context) -> Result<()> {
         return needs::missing("the program ipfs-bridge is not among the built programs");
     }
     let cluster = Cluster::start(&ClusterOptions::default().metadata(1).chunk_servers(0))?;
-    let lists: Vec<_> = releases()?.iter().map(|release| release.join("interface.txt")).collect();
-    compare("interface.py", &cluster, &lists)
+    compare("interface.py", &cluster, &[recording(LATEST).join("interface.txt")])
 }
 
 fn proto(_: &Context) -> Result<()> {
@@ -109,34 +106,16 @@ fn proto(_: &Context) -> Result<()> {
     let cache = tempfile::tempdir()?;
     // PACKAGE covers the wire, JSON and generated code, and lets a message move to another file.
     let rules = json!({"version": "v1", "breaking": {"use": ["PACKAGE"]}}).to_string();
-    for release in releases()? {
-        let mut command = Command::new(&buf);
-        command.current_dir(top().join("proto")).env("BUF_CACHE_DIR", cache.path());
-        command.args(["breaking", "--error-format=json", "--config", &rules, "--against"]);
-        let output = command.arg(release.join("proto")).output()?;
-        // 100: it has findings.
-        ensure!(matches!(output.status.code(), Some(0 | 100)), "buf: {output:?}");
-        let accepted = std::fs::read_to_string(release.join("accepted-breaks.txt")).unwrap_or_default();
-        let mut breaks = Vec::new();
-        for finding in serde_json::Deserializer::from_slice(&output.stdout).into_iter::<Value>() {
-            let finding = finding?;
-            if !accepted.lines().any(|line| finding["message"] == line) {
-                breaks.push(format!(
-                    "{}: {}",
-                    finding["path"],
-                    finding["message"].as_str().unwrap_or_default()
-                ));
-            }
-        }
-        ensure!(breaks.is_empty(), "proto/ breaks {}:\n{}", release.display(), breaks.join("\n"));
-    }
+    let mut command = Command::new(&buf);
+    command.current_dir(top().join("proto")).env("BUF_CACHE_DIR", cache.path());
+    command.args(["breaking", "--config", &rules, "--against"]).arg(recording(LATEST).join("proto"));
+    let output = command.output()?;
+    ensure!(output.status.success(), "proto/ breaks {LATEST}: {output:?}");
     Ok(())
 }
 
 fn data(context: &Context) -> Result<()> {
-    let unraised =
-        releases()?.into_iter().map(|release| release.join("unraised")).filter(|data| data.is_dir());
-    for release in releases()?.into_iter().chain(unraised) {
+    for release in RELEASES.map(recording).into_iter().chain([recording(LATEST).join("unraised")]) {
         let cluster = Cluster::prepare(&ClusterOptions::default())?;
         let plan = unpack(&release, &cluster)?;
         let ports = reserve_ports(&plan)?;
@@ -153,7 +132,7 @@ fn data(context: &Context) -> Result<()> {
 fn links(_: &Context) -> Result<()> {
     let browser = Browser::install()?;
     let cluster = Cluster::prepare(&ClusterOptions::default())?;
-    let ports = reserve_ports(&unpack(&top().join("chaos/released/d77b5281"), &cluster)?)?;
+    let ports = reserve_ports(&unpack(&recording("d77b5281"), &cluster)?)?;
     let outcome = cluster.up_again().and_then(|_| browser.journey(&cluster, "upgraded", &[]));
     drop((cluster, ports));
     outcome

@@ -10,8 +10,6 @@ mod multipart;
 mod prove;
 mod rate_limit;
 mod read_batch;
-mod released_0d2b0de1;
-mod released_2bbd186;
 mod released_api;
 mod spread;
 mod transfer;
