@@ -58,9 +58,6 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/dfs.v1.rs"));
     // `Debug` without secrets (`redaction.rs`).
     include!(concat!(env!("OUT_DIR"), "/redacted.rs"));
-
-    #[deprecated = "use `ChunkKey`"]
-    pub type ChunkRef = ChunkKey;
 }
 
 /// The compiled descriptors of every .proto file, for reflection.

@@ -112,11 +112,6 @@ impl Masters {
         self.0.last_key_value().expect("there is at least one master key").1
     }
 
-    #[deprecated = "use `newest`"]
-    pub fn current(&self) -> &Master {
-        self.newest()
-    }
-
     pub fn get(&self, generation: u32) -> Result<&Master, FormatError> {
         self.0.get(&generation).ok_or(FormatError::MasterGenerationUnknown { generation })
     }

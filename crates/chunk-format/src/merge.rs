@@ -18,9 +18,6 @@ pub struct QuarantinedCopy {
     pub stored: Vec<GroupHash>,
 }
 
-#[deprecated = "use `QuarantinedCopy`"]
-pub type DamagedCopy = QuarantinedCopy;
-
 /// Why the chunk cannot be put together.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MergeError {

@@ -8,12 +8,6 @@ use hyper::body::{Body, Bytes, Frame, SizeHint};
 /// What a body answers when it is asked for its next frame.
 pub type NextFrame<E> = Poll<Option<Result<Frame<Bytes>, E>>>;
 
-/// The same bytes, with something that is dropped after the last of them.
-#[deprecated = "use `admission::holding`"]
-pub fn holding(bytes: Bytes, held: impl Send + 'static) -> Bytes {
-    admission::holding(bytes, held)
-}
-
 /// Passes `body` on. What it answers goes through `look` first, which may change it, and which owns whatever has to stay
 /// until the body is sent or given up.
 pub struct Observed<B, L> {

@@ -95,9 +95,6 @@ pub use probe::probe;
 #[cfg(feature = "server")]
 pub use public::PublicCertificate;
 #[cfg(feature = "server")]
-#[allow(deprecated)]
-pub use serve::tuned_server;
-#[cfg(feature = "server")]
 pub use serve::{ServeOptions, serve};
 #[cfg(feature = "authority")]
 pub use server_key::{PublicKey, ServerKey};

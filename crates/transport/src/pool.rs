@@ -103,11 +103,4 @@ impl ChannelPool {
         let kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
         kept.channels.remove(&(address.to_owned(), expect.clone()));
     }
-
-    /// Forgets all channels.
-    #[deprecated = "the pool does this by itself when certificates are replaced"]
-    pub fn discard_all(&self) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-        *kept = Kept::new(kept.changes);
-    }
 }

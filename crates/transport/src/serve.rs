@@ -100,19 +100,6 @@ pub fn serve_with_max_age(
     serve_boxed(listener, router, Box::pin(shutdown), options, Some(max_age))
 }
 
-/// `tonic`'s own server with the same windows.
-#[deprecated = "use `serve`, which also bounds idle connections and unread responses"]
-pub fn tuned_server() -> tonic::transport::Server {
-    tonic::transport::Server::builder()
-        .initial_stream_window_size(limits::HTTP2_STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(limits::HTTP2_CONNECTION_WINDOW_BYTES)
-        .max_frame_size(limits::HTTP2_MAX_FRAME_BYTES)
-        .http2_max_header_list_size(limits::MAX_HEADER_LIST_BYTES)
-        .max_concurrent_streams(limits::MAX_STREAMS_PER_CONNECTION)
-        .http2_keepalive_interval(Some(Duration::from_millis(limits::KEEPALIVE_INTERVAL_MS)))
-        .http2_keepalive_timeout(Some(Duration::from_millis(limits::KEEPALIVE_TIMEOUT_MS)))
-}
-
 type Boxed = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// An async function is compiled in the crate that awaits it or boxes it. With this function, which is not generic, the server

@@ -9,7 +9,6 @@ pub mod build;
 pub mod cache;
 pub mod clear_list;
 pub mod compression;
-mod deprecated_limits;
 pub mod derived_names;
 pub mod doors;
 pub mod erasure;

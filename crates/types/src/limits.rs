@@ -1,8 +1,6 @@
 //! The bounds that several crates share, tied together by const assertions. Others stand beside their code.
 //! Sizes in bytes, times in milliseconds unless the name says otherwise.
 
-pub use crate::deprecated_limits::*;
-
 pub const KIB: u64 = 1024;
 pub const MIB: u64 = 1024 * KIB;
 pub const GIB: u64 = 1024 * MIB;

@@ -1,33 +1,10 @@
 //! Finds the entry of an error code in docs/troubleshooting.md.
-//!
-//! `entry` takes the guide and a code in release 0.9, and only a code in 0.1 and 0.8. Rust has no overloading, so the Cargo
-//! feature `troubleshooting-0-8` chooses the older form. [`entry_in`] is the same with and without it.
 
 use crate::error::ErrorCode;
-
-/// The guide of release 0.10, as Markdown. It is a copy, because every crate is compiled again when this one changes.
-#[deprecated = "include docs/troubleshooting.md in your program, or run `dfsctl explain`"]
-pub const GUIDE: &str = include_str!("troubleshooting-0.10.txt");
 
 /// The entry of a code in the Markdown of the guide: from its heading on, up to the next one.
 pub fn entry_in(guide: &str, code: ErrorCode) -> &str {
     section(guide, code.as_str()).unwrap_or_default()
-}
-
-#[cfg(not(feature = "troubleshooting-0-8"))]
-pub use entry_in as entry;
-#[cfg(feature = "troubleshooting-0-8")]
-#[allow(deprecated)]
-pub use v0_8::entry;
-
-/// The form of releases 0.1 and 0.8.
-pub mod v0_8 {
-    /// The entry of a code in [`GUIDE`](super::GUIDE).
-    #[deprecated = "use `troubleshooting::entry_in`"]
-    #[allow(deprecated)]
-    pub fn entry(code: crate::ErrorCode) -> &'static str {
-        super::entry_in(super::GUIDE, code)
-    }
 }
 
 fn section<'a>(guide: &'a str, word: &str) -> Option<&'a str> {
@@ -47,13 +24,6 @@ fn section<'a>(guide: &'a str, word: &str) -> Option<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    #[allow(deprecated)]
-    fn the_form_of_release_0_8_reads_the_guide_that_is_built_in() {
-        let entry: &'static str = v0_8::entry(ErrorCode::NotFound);
-        assert!(entry.starts_with("## not_found\n") && GUIDE.contains(entry), "{entry}");
-    }
 
     /// The document has an entry for every code and for no other, and its figures are right.
     #[test]

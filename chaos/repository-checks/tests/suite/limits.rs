@@ -28,8 +28,7 @@ type Tokens<'a> = Peekable<SplitWhitespace<'a>>;
 
 impl Sources {
     fn read() -> Self {
-        const NOT_PRODUCTION: [&str; 7] =
-            ["target", "bin", "chaos", "examples", "tests", "tests.rs", "deprecated_limits.rs"];
+        const NOT_PRODUCTION: [&str; 6] = ["target", "bin", "chaos", "examples", "tests", "tests.rs"];
         let (root, mut files) = (root(), BTreeMap::new());
         let mut folders = vec![root.clone()];
         while let Some(folder) = folders.pop() {
