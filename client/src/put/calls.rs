@@ -166,6 +166,7 @@ pub(crate) async fn abort_in_background(client: Client, upload: UploadId, deferr
         mutation: Some(mutation),
         upload_id: upload.to_vec().into(),
         deferral: deferral.clone(),
+        ..Default::default()
     };
     if let Err(error) = client.inner.rpc.mutate(&client.inner.dials, client.patience(), build).await {
         tracing::debug!(%upload, %error, "the upload was not dropped");

@@ -76,7 +76,7 @@ impl Sent {
 
     fn abort(&self) -> v1::AbortUploadRequest {
         let (upload_id, deferral) = (self.upload.upload_id.clone(), self.upload.deferral.clone());
-        v1::AbortUploadRequest { mutation: mutation(), upload_id, deferral }
+        v1::AbortUploadRequest { mutation: mutation(), upload_id, deferral, ..Default::default() }
     }
 
     async fn is_in_state(&self, client: &mut Client) -> bool {

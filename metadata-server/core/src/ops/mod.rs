@@ -25,6 +25,7 @@ mod copy_file;
 mod count_usage;
 pub(crate) mod ctx;
 mod delete_file;
+mod discard_chunks;
 mod distrust_node;
 mod doubt_locations;
 #[cfg(test)]
@@ -424,6 +425,7 @@ operations! {
     SetDefaultRedundancy => set_default_redundancy: never,
   }
   level 13 {
+    DiscardChunks => discard_chunks: never,
     SetRights => set_rights: never,
     ImportIam => import_iam: always,
     SetPublicAcls => set_public_acls: never,
