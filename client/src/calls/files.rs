@@ -68,8 +68,15 @@ impl Client {
             start_after: listing.start_after,
             with_metadata: listing.with_metadata,
             restore_point,
+            with_hazards: false,
         };
         self.ask(request).await
+    }
+
+    /// A page of at most one entry that has `compares_tags` and `has_lost_chunks`, for programs that sync this prefix.
+    pub async fn list_hazards(&self, bucket: &str, prefix: &str) -> Result<ListPage> {
+        let (bucket, prefix) = (bucket.to_owned(), prefix.to_owned());
+        self.ask(v1::ListRequest { bucket, prefix, limit: 1, with_hazards: true, ..Default::default() }).await
     }
 
     /// A whole listing, page after page, in byte order of the keys.

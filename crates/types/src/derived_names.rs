@@ -1,6 +1,9 @@
 //! The names of files that are made from another file in their folder: conflict copies, and the backups, swap files and temporary
-//! files of editors. A name is all that such a file keeps of its source on its way through a local disk.
+//! files of editors. Their content may differ from their source's, so only the name tells where they come from. Other copies and
+//! renames are named by their writer, in `Edit.sources`.
 
+/// Of the sources that one write may name, and of its lookalikes.
+pub const MAX_NAMED_SOURCES: usize = 64;
 /// The name of each conflict copy has this.
 pub const CONFLICT_MARK: &str = ".conflict-";
 /// Of a name on a disk. A conflict copy shortens the stem to stay within it.
@@ -29,6 +32,12 @@ pub fn conflict_sources(key: &str) -> Vec<String> {
         sources.extend(whole);
     }
     sources
+}
+
+/// The key of which this one is surely a backup, by `sed`, `patch` or an editor. A Deny follows this and not the wider
+/// [`backup_sources`], since no tag or flag could undo a wrong guess. A change needs a feature level.
+pub fn backup_original(key: &str) -> Option<&str> {
+    [".bak", ".orig", "~"].iter().find_map(|suffix| key.strip_suffix(suffix)).filter(|key| !key.is_empty())
 }
 
 /// The keys from which an editor would make this one, as `a.txt` for `a.txt.bak`, `.a.txt.swp`, `#a.txt#` and `a (2).txt`.

@@ -246,7 +246,7 @@ fn edit_of(mark: Option<EditMark>) -> v1::Edit {
     let Some(mark) = mark else { return v1::Edit::protected() };
     let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
     let seed = mark.seed.map(Vec::from).unwrap_or_default().into();
-    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, only_protection: false }
+    v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, ..v1::Edit::default() }
 }
 
 fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use dfs_proto::v1;
 use dfs_proto::v1::CredentialKind;
-use dfs_types::derived_names::conflict_sources;
+use dfs_types::derived_names::{backup_original, conflict_sources};
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PERMISSIONS};
 use dfs_types::{Action, Actions, BucketId, DfsError, Step};
 
@@ -17,9 +17,6 @@ use crate::kv::KvRead;
 use crate::rows::permissions::{Permissions, PermissionsBySubject};
 use crate::rows::{self, RowError};
 use crate::rules::features::{self, RELEASE_0_10, RELEASE_0_12, RELEASE_0_13};
-
-/// Those of `sed`, `patch` and editors. A Deny cannot follow a wider guess, since no tag or flag could undo a wrong one.
-const BACKUP_SUFFIXES: [&str; 3] = [".bak", ".orig", "~"];
 
 /// What a request needs of the caller's actions.
 #[derive(Clone, Copy)]
@@ -154,8 +151,7 @@ fn forbidden_for_source(
     called: Option<S3Action>,
 ) -> Result<Option<DfsError>, RowError> {
     let Some(called @ (S3Action::GetObject | S3Action::GetObjectVersion)) = called else { return Ok(None) };
-    let original = BACKUP_SUFFIXES.iter().find_map(|suffix| target.key.strip_suffix(suffix));
-    let original = original.filter(|key| !key.is_empty());
+    let original = backup_original(target.key);
     let mut copied = conflict_sources(target.key);
     copied.extend(original.into_iter().flat_map(conflict_sources));
     for key in original.into_iter().chain(copied.iter().map(String::as_str)) {

@@ -209,6 +209,6 @@ pub mod system {
     pub use super::stored_policies::search_policies;
     pub use super::uploads::{multiparts_page, part, upload};
     pub use crate::rules::opened_versions::opened_version;
-    pub use crate::rules::protection::protected_tags;
+    pub use crate::rules::protection::{compares_tags, protected_tags};
     pub use crate::rules::saves::backup_key;
 }

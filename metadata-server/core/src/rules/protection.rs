@@ -1,8 +1,8 @@
 //! A file that derives from another is no more open than its source. A bucket policy can hide a file by its tags, which the writer
 //! of an edit may not see, and which a file on a local disk does not have. So the leader passes them on.
 //!
-//! The sources are found by name, and a guess can be wrong. Therefore only the tags that the policy compares are passed on, and only
-//! where they close the file further. That gives no right, so the writer needs none for the source.
+//! The writer names the sources that it knows, and others are found by name. Either guess can be wrong. Therefore only the tags that
+//! the policy compares are passed on, and only where they close the file further.
 
 use std::collections::BTreeSet;
 
@@ -31,12 +31,20 @@ struct TagCondition<'p> {
     condition: &'p v1::PolicyCondition,
 }
 
-/// The tags of an edit of `key` that brings `tags`. `open` unseals those of a version in this bucket.
+/// Whether the bucket's policy has a condition on the tags of files.
+pub fn compares_tags(kv: &dyn KvRead, bucket: &v1::BucketRow) -> Result<bool, DfsError> {
+    let policy = Rules::of(kv, bucket)?.and_then(|rules| rules.0.policy).unwrap_or_default();
+    Ok(policy.statements.iter().any(|statement| tag_conditions(statement).next().is_some()))
+}
+
+/// The tags of an edit of `key` that brings `tags`. `named` gives the keys of the sources that its writer has named, and `open`
+/// unseals the tags of a version in this bucket.
 pub fn protected_tags(
     kv: &dyn KvRead,
     bucket: &v1::BucketRow,
     key: &str,
     mut tags: Tags,
+    named: impl FnOnce() -> Result<Vec<String>, DfsError>,
     open: impl Fn(&v1::VersionRow) -> Result<Tags, DfsError>,
 ) -> Result<Tags, DfsError> {
     let policy = Rules::of(kv, bucket)?.and_then(|rules| rules.0.policy).unwrap_or_default();
@@ -45,8 +53,15 @@ pub fn protected_tags(
         return Ok(tags);
     }
     let names: BTreeSet<&str> = conditions.iter().map(|condition| condition.name).collect();
+    let (bucket, mut all) = (BucketId::from_slice(&bucket.bucket_id)?, Vec::new());
+    for source in named()? {
+        if let Some(head) = rows::get::<Heads>(kv, &(bucket, Tail(source)))? {
+            all.extend(newest(kv, &head, 1)?);
+        }
+    }
+    all.extend(sources(kv, bucket, key)?);
     // The likeliest source comes last, and so decides between two values that close the file to different users.
-    for source in sources(kv, BucketId::from_slice(&bucket.bucket_id)?, key)?.iter().rev() {
+    for source in all.iter().rev() {
         let theirs = open(source)?;
         for name in &names {
             if closes_further(&conditions, name, &theirs, &tags) {

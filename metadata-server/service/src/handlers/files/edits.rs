@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
 use dfs_proto::{serials, v1};
-use dfs_types::derived_names::backup_sources;
+use dfs_types::derived_names::{MAX_NAMED_SOURCES, backup_sources};
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, Tags, media_types};
 use metadata_core::apply::{RELEASE_0_11, RELEASE_0_13, is_backup_name, require_level};
 use metadata_core::authz::{Authorized, S3Action};
@@ -75,19 +75,58 @@ fn seeded_serial(edit: &v1::Edit) -> Result<u64, DfsError> {
 
 impl Session {
     /// The tags of a write to `key` that brings `tags`. An edit also gets those that hide the files from which it derives.
+    /// `hash` is that of its content, if it is known.
     pub(crate) fn tags_of_write(
         &self,
         view: &StateView,
-        is_edit: bool,
+        edit: Option<&v1::Edit>,
         (bucket, key): (&v1::BucketRow, &str),
+        hash: Option<[u8; 32]>,
         tags: Tags,
     ) -> Result<Tags, DfsError> {
-        if !is_edit {
-            return Ok(tags);
+        let Some(edit) = edit else { return Ok(tags) };
+        if edit.sources.len().max(edit.lookalikes.len()) > MAX_NAMED_SOURCES {
+            let message =
+                format!("an edit names at most {MAX_NAMED_SOURCES} sources, and as many lookalikes");
+            return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
-        query::system::protected_tags(view, bucket, key, tags, |row| {
+        let named = || self.named_sources(view, edit, &bucket.name, hash);
+        query::system::protected_tags(view, bucket, key, tags, named, |row| {
             tags_of(&self.parts().keyring, bucket, row)
         })
+    }
+
+    /// The tags that arrive tell of their source. So a source counts only if it is the caller's business, and content is compared
+    /// only for a caller who may read it.
+    fn named_sources(
+        &self,
+        view: &StateView,
+        edit: &v1::Edit,
+        bucket: &str,
+        hash: Option<[u8; 32]>,
+    ) -> Result<Vec<String>, DfsError> {
+        let path_of = |key: &str| format!("/{bucket}/{key}").parse::<DfsPath>();
+        let mut keys = Vec::new();
+        for key in &edit.sources {
+            let path = path_of(key)?;
+            if self.permitted(view, &path, S3Action::GetObject)?.is_some()
+                || self.permitted(view, &path, S3Action::PutObject)?.is_some()
+            {
+                keys.push(key.clone());
+            }
+        }
+        for key in &edit.lookalikes {
+            let Some(row) = self.readable(view, &path_of(key)?)?.and_then(|found| found.content()) else {
+                continue;
+            };
+            let (secret, bound) = self.version_key(view, &row)?;
+            let theirs = open_root(&secret, &bound, &row.sealed_root)?.content_hash;
+            // What was uploaded in parts has no hash, and may be the same.
+            if theirs.zip(hash).is_none_or(|(theirs, own)| theirs == own) {
+                keys.push(key.clone());
+            }
+        }
+        Ok(keys)
     }
 
     /// For a caller who may write to `path`. None: the write inherits at most protection, or the cluster is below feature level 11.
@@ -199,14 +238,25 @@ impl Session {
             return Ok(None);
         };
         let own = tags_of(&self.parts().keyring, &source.bucket, row)?;
-        let tags = self.tags_of_write(view, true, (&source.bucket, to), own.clone())?;
+        let tags =
+            self.tags_of_write(view, Some(&v1::Edit::protected()), (&source.bucket, to), None, own.clone())?;
         Ok((tags != own && cluster_row(view)?.feature_level >= RELEASE_0_13).then_some(tags))
     }
 
     /// The file at `path`, if there is one that the caller may read.
     fn readable(&self, view: &StateView, path: &DfsPath) -> Result<Option<Authorized<FileView>>, DfsError> {
-        match query::find_by_path(view, self.viewer()?, path, None, S3Action::GetObject) {
-            Ok(found) => Ok(found.row.is_some().then_some(found)),
+        Ok(self.permitted(view, path, S3Action::GetObject)?.filter(|found| found.row.is_some()))
+    }
+
+    /// The same for another action, and also if the file is deleted.
+    fn permitted(
+        &self,
+        view: &StateView,
+        path: &DfsPath,
+        action: S3Action,
+    ) -> Result<Option<Authorized<FileView>>, DfsError> {
+        match query::find_by_path(view, self.viewer()?, path, None, action) {
+            Ok(found) => Ok(Some(found)),
             Err(error) if error.code.is_not_found() || error.code == ErrorCode::PermissionDenied => Ok(None),
             Err(error) => Err(error),
         }

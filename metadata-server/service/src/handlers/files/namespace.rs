@@ -114,7 +114,19 @@ impl Session {
                 former_folders.push(v1::FormerFolder { path, unix_ms: rename.unix_ms, user });
             }
         }
-        Ok(v1::ListResponse { entries, earlier, next_cursor, position, rights, former_folders })
+        let with_hazards = request.with_hazards && rights.is_some();
+        let compares_tags = with_hazards && query::system::compares_tags(view, bucket)?;
+        let has_lost_chunks = with_hazards && query::has_lost_chunks(view)?;
+        Ok(v1::ListResponse {
+            entries,
+            earlier,
+            next_cursor,
+            position,
+            rights,
+            former_folders,
+            compares_tags,
+            has_lost_chunks,
+        })
     }
 
     pub async fn list_versions(
@@ -316,7 +328,13 @@ impl Session {
             true => request.tags.into_iter().collect(),
             false => self.copied_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
         };
-        let tags = self.tags_of_write(&view, request.edit.is_some(), (&target, to.key.as_str()), tags)?;
+        let tags = self.tags_of_write(
+            &view,
+            request.edit.as_ref(),
+            (&target, to.key.as_str()),
+            root.content_hash,
+            tags,
+        )?;
         self.keep_headers(&kek, new_bound.bucket, &root);
         let kind = Kind::CopyFile(v1::CopyFile {
             from_file_id: found.file_id.to_vec().into(),

@@ -80,7 +80,8 @@ impl Session {
         };
         let inheritance = self.inheritance(&view, request.edit.as_ref(), bucket_id, &path)?;
         let tags = request.tags.into_iter().collect();
-        let tags = self.tags_of_write(&view, request.edit.is_some(), (&bucket, path.key.as_str()), tags)?;
+        let tags =
+            self.tags_of_write(&view, request.edit.as_ref(), (&bucket, path.key.as_str()), Some(hash), tags)?;
         // Not held while the command waits.
         drop(view);
         if let Some(inheritance) = &inheritance {

@@ -210,9 +210,10 @@ impl Session {
         let sealed_tags = match request.multipart {
             true => {
                 let tags = request.tags.into_iter().collect();
+                let edit = request.edit.then(v1::Edit::protected);
                 self.seal_tags(
                     &bucket,
-                    &self.tags_of_write(&view, request.edit, (&bucket, path.key.as_str()), tags)?,
+                    &self.tags_of_write(&view, edit.as_ref(), (&bucket, path.key.as_str()), None, tags)?,
                 )?
             }
             false => bytes::Bytes::new(),
@@ -370,7 +371,13 @@ impl Session {
             let (content_type, etag) = (request.content_type, request.etag);
             let mut tags: Tags = request.tags.into_iter().collect();
             if let Some(bucket) = &row.bucket {
-                tags = self.tags_of_write(view, request.edit.is_some(), (bucket, row.key.as_str()), tags)?;
+                tags = self.tags_of_write(
+                    view,
+                    request.edit.as_ref(),
+                    (bucket, row.key.as_str()),
+                    content_hash,
+                    tags,
+                )?;
             }
             let sealed_tags = self.seal_tags_of_upload(row, &tags)?;
             let mut facts = Facts { content_hash, content_type, user_metadata, etag };
