@@ -36,6 +36,13 @@ cases! {
     list_buckets: ListBucketsRequest, Anything, |t| {};
     set_bucket: SetBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone(), keep_ms: Some(5) };
     delete_bucket: DeleteBucketRequest, Manage, |t| { mutation: mutation(), name: t.bucket.clone() };
+    list_deleted_buckets: ListDeletedBucketsRequest, Whole, |t| {};
+    restore_bucket: RestoreBucketRequest, Self_, |t| {
+        mutation: mutation(), bucket: t.bucket.clone(), bucket_id: t.bucket_id.clone()
+    };
+    purge_bucket: PurgeBucketRequest, Self_, |t| {
+        mutation: mutation(), bucket: t.bucket.clone(), bucket_id: t.bucket_id.clone()
+    };
     open_import: OpenImportRequest, Admin, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     finish_import: FinishImportRequest, Admin, |t| { mutation: mutation(), bucket: t.bucket.clone() };
     init_upload: InitUploadRequest, Write, |t| { mutation: mutation(), path: format!("/{}/y", t.bucket) };

@@ -24,6 +24,7 @@ pub(crate) const SECRET_KEY: &str = "the-secret-of-an-imported-key";
 /// Things of ann on which all operations are tried.
 pub struct Things {
     pub bucket: String,
+    pub(crate) bucket_id: Bytes,
     /// The current version of /BUCKET/x; it has an older one too.
     pub(crate) file_id: Bytes,
     old: u64,
@@ -49,7 +50,7 @@ impl Things {
     ) -> Result<Self, Status> {
         let bucket =
             v1::CreateBucketRequest { mutation: mutation(), name: name.into(), ..Default::default() };
-        ann.create_bucket(bucket).await?;
+        let bucket_id = ann.create_bucket(bucket).await?.into_inner().bucket_id;
         let put = |content: &'static str| v1::PutInlineRequest {
             mutation: mutation(),
             path: format!("/{name}/x"),
@@ -115,7 +116,18 @@ impl Things {
             ann.share_bucket(share).await?;
         }
         let (file_id, old) = (old.file_id, old.version);
-        Ok(Self { bucket: name.into(), file_id, old, upload, key_id, link_id, publication, user, group })
+        Ok(Self {
+            bucket: name.into(),
+            bucket_id,
+            file_id,
+            old,
+            upload,
+            key_id,
+            link_id,
+            publication,
+            user,
+            group,
+        })
     }
 
     pub(crate) fn x(&self) -> Option<v1::FileSelector> {

@@ -129,15 +129,51 @@ impl Client {
         self.change(build).await
     }
 
-    /// Removes an empty bucket; `bucket_not_empty` otherwise.
+    /// Deletes a bucket; `bucket_not_empty` if it has files, past versions or delete markers. If its trash is not empty, it is
+    /// among the [`deleted_buckets`](Self::deleted_buckets) until that has expired. Below feature level 13 a trash is refused.
     pub async fn delete_bucket(&self, name: &str) -> Result<v1::DeleteBucketResponse> {
         self.remove_bucket(name, false).await
     }
 
-    /// Removes a bucket together with the deleted files that it still keeps. `bucket_not_empty` if it has files, past versions or
-    /// delete markers. Deleted files are refused too below feature level 12, and unless the caller may purge every key.
+    /// Deletes a bucket and purges its trash, so that nothing can be restored. Only its owner and administrators may.
     pub async fn delete_bucket_with_trash(&self, name: &str) -> Result<v1::DeleteBucketResponse> {
         self.remove_bucket(name, true).await
+    }
+
+    /// The deleted buckets that this caller may restore or purge, by name and then by the time of their deletion.
+    pub async fn deleted_buckets(&self) -> Result<Vec<v1::DeletedBucket>> {
+        let mut all: Vec<v1::DeletedBucket> = Vec::new();
+        let mut request = v1::ListDeletedBucketsRequest::default();
+        loop {
+            let page = self.ask(request).await?;
+            all.extend(page.buckets);
+            if page.next_cursor.is_empty() {
+                all.sort_by_key(|bucket| (bucket.name.clone(), bucket.deleted_unix_ms));
+                return Ok(all);
+            }
+            request = v1::ListDeletedBucketsRequest { cursor: page.next_cursor };
+        }
+    }
+
+    /// Brings a deleted bucket back under the name `to`. It is private, and its files are in its trash.
+    pub async fn restore_bucket(&self, deleted: &v1::DeletedBucket, to: &str) -> Result<v1::Bucket> {
+        let build = |mutation| v1::RestoreBucketRequest {
+            mutation: Some(mutation),
+            bucket: deleted.name.clone(),
+            bucket_id: deleted.bucket_id.clone(),
+            to: to.to_owned(),
+        };
+        self.change(build).await
+    }
+
+    /// Destroys a deleted bucket's key and its trash.
+    pub async fn purge_bucket(&self, deleted: &v1::DeletedBucket) -> Result<v1::DeleteBucketResponse> {
+        let build = |mutation| v1::PurgeBucketRequest {
+            mutation: Some(mutation),
+            bucket: deleted.name.clone(),
+            bucket_id: deleted.bucket_id.clone(),
+        };
+        self.change(build).await
     }
 
     async fn remove_bucket(&self, name: &str, purge_trash: bool) -> Result<v1::DeleteBucketResponse> {

@@ -141,7 +141,7 @@ operations! {
     HeadBucket: HEAD Bucket [], [] => LIST;
     CreateBucket: PUT Bucket [], [] => MANAGE, "create";
     // A bucket without files can still have deleted ones, which S3 does not show. They go first.
-    DeleteBucket: DELETE Bucket [], [] => MANAGE | LIST | DELETE | HISTORY, "delete";
+    DeleteBucket: DELETE Bucket [], [] => MANAGE, "delete";
     // The body names what is deleted, and perhaps old versions. Objects can be named by their ETag, size and time too, which
     // a list has.
     DeleteObjects: POST Bucket ["delete"], [] => DELETE | LIST | HISTORY;

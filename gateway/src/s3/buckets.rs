@@ -1,21 +1,14 @@
 //! Buckets: list, create, look at, delete.
 
-use std::time::Duration;
-
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use dfs_client::v1::{
-    Bucket, DeleteRequest, FileInfo, ListBucketVersionsRequest, ObjectLock, PrincipalInfo, Versioning,
-    list_entry,
-};
-use dfs_client::{BucketOptions, Client, ErrorCode, Listing};
+use dfs_client::v1::{Bucket, ObjectLock, PrincipalInfo};
+use dfs_client::{BucketOptions, Client, ErrorCode};
 use dfs_types::ids::hex;
 use dfs_types::limits::MAX_BUCKET_TAGS;
 use dfs_types::{BucketName, Tags};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
 use http::header::LOCATION;
-use tokio::time::Instant;
 
 use super::error::S3Error;
 use super::request::Request;
@@ -27,12 +20,6 @@ use crate::{dates, virtual_host};
 const MAX_BUCKETS: u32 = 10_000;
 /// The only region where a bucket of one's own can be created again.
 const FIRST_REGION: &str = "us-east-1";
-/// Deleted files that are purged at once.
-const PURGES: usize = 16;
-/// Deleted files that are looked up with one call. They are in memory until all of them are purged.
-const PURGED_PAGE: u32 = 4 * PURGES as u32;
-/// A request purges deleted files for so long, and then asks its caller to come again.
-const PURGING: Duration = Duration::from_secs(20);
 
 /// GET of the service: all buckets that the caller may see.
 pub async fn list(request: &Request) -> Result<Response, S3Error> {
@@ -194,101 +181,10 @@ pub async fn location(request: &Request) -> Result<Response, S3Error> {
     Ok(document.into_response())
 }
 
-/// DELETE of a bucket. The cluster keeps deleted files for a while. S3 does not show them, so they must not be in the way.
+/// DELETE of a bucket. Its trash stays, and its owner can restore it.
 pub async fn delete(request: &Request) -> Result<Response, S3Error> {
-    let (client, name) = (request.client(), request.address.bucket.as_str());
-    let bucket = client.bucket(name).await?;
-    match client.delete_bucket_with_trash(name).await {
-        // The trash is refused too below feature level 12, and where a policy decides for each key who may purge it.
-        Err(error) if error.code == ErrorCode::BucketNotEmpty => {
-            // If something is in the way, what is only kept for a while stays too.
-            let emptied = match bucket.versioning() {
-                Versioning::Unspecified | Versioning::Off => no_files(client, name).await,
-                Versioning::On | Versioning::Suspended => no_versions(client, name).await,
-            };
-            // A policy can allow deleting a bucket, and not listing it.
-            emptied.map_err(|error| if error.code() == "AccessDenied" { not_empty() } else { error })?;
-            purge_deleted(client, name).await?;
-            client.delete_bucket(name).await?;
-        }
-        Ok(_) => {}
-        Err(error) => return Err(error.into()),
-    }
+    request.client().delete_bucket(&request.address.bucket).await?;
     Ok(StatusCode::NO_CONTENT.into_response())
-}
-
-fn not_empty() -> S3Error {
-    S3Error::new("BucketNotEmpty", "the bucket still has objects")
-}
-
-async fn no_files(client: &Client, bucket: &str) -> Result<(), S3Error> {
-    let mut listing = Listing { limit: 1, ..Listing::all(bucket) };
-    loop {
-        let page = client.list(listing.clone()).await?;
-        if !page.entries.is_empty() {
-            return Err(not_empty());
-        }
-        if page.next_cursor.is_empty() {
-            return Ok(());
-        }
-        listing.cursor = page.next_cursor;
-    }
-}
-
-async fn no_versions(client: &Client, bucket: &str) -> Result<(), S3Error> {
-    let mut wanted = ListBucketVersionsRequest { bucket: bucket.to_owned(), limit: 1, ..Default::default() };
-    loop {
-        let page = client.bucket_versions(wanted.clone()).await?;
-        if !page.entries.is_empty() {
-            return Err(not_empty());
-        }
-        if page.next_cursor.is_empty() {
-            return Ok(());
-        }
-        wanted.cursor = page.next_cursor;
-    }
-}
-
-async fn purge_deleted(client: &Client, bucket: &str) -> Result<(), S3Error> {
-    let end = Instant::now() + PURGING;
-    let mut listing = Listing { include_deleted: true, limit: PURGED_PAGE, ..Listing::all(bucket) };
-    loop {
-        let page = client.list(listing.clone()).await?;
-        let files = page.entries.into_iter().filter_map(|entry| match entry.kind {
-            Some(list_entry::Kind::File(info)) => Some(info),
-            _ => None,
-        });
-        let purges: Vec<_> = files.map(|info| purge(client.clone(), info)).collect();
-        stream::iter(purges).buffer_unordered(PURGES).try_collect::<()>().await?;
-        if page.next_cursor.is_empty() {
-            return Ok(());
-        }
-        if Instant::now() > end {
-            return Err(S3Error::new("SlowDown", "deleted files of the bucket are being removed: try again"));
-        }
-        listing.cursor = page.next_cursor;
-    }
-}
-
-/// Purges a file that is deleted, unless somebody has put a new one meanwhile.
-async fn purge(client: Client, info: FileInfo) -> Result<(), S3Error> {
-    if !info.deleted {
-        return Err(not_empty());
-    }
-    let request = DeleteRequest {
-        // 0: there is no file now. A delete marker has a number too, but for conditions it is no version.
-        if_version: Some(0),
-        purge: true,
-        // S3 shows the versions of a bucket with versioning, so they are in the way.
-        only_kept: true,
-        ..Default::default()
-    };
-    match client.delete_as(&info.path, request).await {
-        Ok(_) => Ok(()),
-        Err(error) if error.code == ErrorCode::NotFound => Ok(()),
-        Err(error) if error.code == ErrorCode::VersionMismatch => Err(not_empty()),
-        Err(error) => Err(error.into()),
-    }
 }
 
 #[cfg(test)]

@@ -26,8 +26,12 @@ mod stripes;
 mod usage;
 mod wrapped_keys;
 
+use dfs_proto::v1;
+use dfs_types::BucketId;
+
 use crate::kv::KvRead;
 use crate::query;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::inconsistencies::Inconsistencies;
 use crate::rows::meta::Field;
 use crate::rows::{self, Pair, Row};
@@ -69,6 +73,11 @@ fn all<R: Row>(kv: &dyn KvRead) -> Result<Vec<Pair<R>>, String> {
 
 fn one<R: Row>(kv: &dyn KvRead, key: &R::Key) -> Result<Option<R::Value>, String> {
     rows::get::<R>(kv, key).map_err(|error| error.to_string())
+}
+
+/// A bucket that can have files: also a deleted one that can be restored.
+fn any_bucket(kv: &dyn KvRead, id: &BucketId) -> Result<Option<v1::BucketRow>, String> {
+    Ok(one::<Buckets>(kv, id)?.or(one::<DeletedBuckets>(kv, id)?))
 }
 
 fn hold(condition: bool, what: impl FnOnce() -> String) -> Found {

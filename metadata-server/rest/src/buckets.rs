@@ -94,7 +94,7 @@ pub async fn set_bucket(
 
 /// Delete a bucket
 ///
-/// The bucket must be empty. Deleted files that are still kept count too.
+/// The bucket must be empty. Its trash stays until it has expired, and `dfsctl bucket restore` can bring the bucket back.
 #[utoipa::path(delete, path = "/buckets/{name}", tag = "buckets", operation_id = "delete_bucket",
     params(("name" = String, Path, description = "bucket name")),
     responses((status = 200, description = "Deleted.", body = BucketDeleted), OfBucketDelete))]

@@ -27,6 +27,8 @@ const OPERATIONS = new Map(
     CreateUploadLink: "Create an upload link",
     Delete: "Delete a file",
     DeleteBucket: "Delete a bucket",
+    RestoreBucket: "Restore a deleted bucket",
+    PurgeBucket: "Purge a deleted bucket",
     DeleteIamPolicy: "Remove a policy",
     DrainNode: "Drain a chunk server",
     EndFolderLink: "End a folder's link",

@@ -46,6 +46,9 @@ operations! {
     ListBuckets: Read,
     SetBucket: Write,
     DeleteBucket: Write,
+    ListDeletedBuckets: Account,
+    RestoreBucket: Write,
+    PurgeBucket: Write,
     OpenImport: Administer,
     FinishImport: Administer,
     InitUpload: Write,
@@ -214,7 +217,9 @@ impl Operation {
     /// Whether a credential that is restricted to files may be used for this.
     pub fn is_for_restricted(self) -> bool {
         match self.right() {
-            Right::Read | Right::Write => self != Operation::CreateBucket,
+            Right::Read | Right::Write => {
+                !matches!(self, Operation::CreateBucket | Operation::RestoreBucket | Operation::PurgeBucket)
+            }
             Right::Observe => self == Operation::WhoAmI,
             Right::Administer | Right::Account | Right::Internal => false,
         }

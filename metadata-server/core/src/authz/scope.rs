@@ -81,8 +81,6 @@ pub enum ScopeRequest<'a> {
     /// A version of a file. A publication gives only one.
     Version(FileId, u64),
     ChangeBucket(&'a str, BucketChange),
-    /// To purge all deleted files of a bucket, whatever their keys are.
-    PurgeTrash(&'a str),
     /// To lock a version, or all new ones of a bucket. It could not be deleted for years.
     BeginLock,
     /// To lift a lock from a key of a bucket.
@@ -183,7 +181,6 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<&'s
                     "S3 does not have these settings, so no ticket is good for them",
                 ),
             },
-            ScopeRequest::PurgeTrash(bucket) => key(bucket, "", Action::History),
             ScopeRequest::BeginLock => unless(
                 viewer.ticket_allows(|place| place.begins_locks),
                 "the ticket was not given for locking anything",

@@ -102,20 +102,6 @@ pub(super) fn refusal(viewer: &Viewer, request: AccessRequest<'_>) -> Option<Dfs
         AccessRequest::Scope(ScopeRequest::LiftLock(bucket, key)) => {
             ask(S3Action::BypassGovernanceRetention, bucket, key)
         }
-        AccessRequest::Scope(ScopeRequest::PurgeTrash(bucket)) => {
-            let message = "the session policy does not allow s3:DeleteObjectVersion on every key";
-            (!allows_for_every_key(policy, bucket, S3Action::DeleteObjectVersion))
-                .then(|| denied(message).with_reason("outside_session_policy"))
-        }
         _ => None,
     }
-}
-
-/// Errs on the side of false: one statement without conditions must cover the whole bucket, and none may deny the action anywhere.
-fn allows_for_every_key(policy: &v1::SessionPolicy, bucket: &str, called: S3Action) -> bool {
-    let name = called.as_str().to_ascii_lowercase();
-    let naming = || policy.statements.iter().filter(|statement| iam::names(statement, &name));
-    let covers = |pattern: &String| pattern.ends_with('*') && policies::fits(pattern, &format!("{bucket}/"));
-    naming().all(|statement| !statement.denies)
-        && naming().any(|statement| statement.conditions.is_empty() && statement.resources.iter().any(covers))
 }

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use dfs_proto::v1;
 use dfs_types::{BucketId, FileId, NULL_VERSION};
 
-use super::{Found, all, hold, one, same};
+use super::{Found, all, any_bucket, hold, one, same};
 use crate::kv::KvRead;
 use crate::rows::Tail;
-use crate::rows::buckets::Buckets;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::dropping::Dropping;
 use crate::rows::expiry::Expiries;
 use crate::rows::files::Files;
@@ -33,7 +33,7 @@ pub(super) fn check(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
                 && row.after_key < *key
         };
         let is_queued = head.deleted && !head.marker && dropping.iter().any(|(_, row)| will_reach(row));
-        hold(one::<Buckets>(kv, bucket)?.is_some() != is_queued, || {
+        hold(any_bucket(kv, bucket)?.is_some() != is_queued, || {
             format!("head {key:?} must be either in a bucket or queued for purging")
         })?;
         let file = one::<Files>(kv, &file_id)?.ok_or_else(|| format!("head {key:?} names no file"))?;
@@ -49,6 +49,11 @@ pub(super) fn check(kv: &dyn KvRead, counters: &v1::CountersRow) -> Found {
             })?;
             hold(head.own_id || file.null_version == 0, || format!("{key:?} has two versions `null`"))?;
         }
+    }
+    for (id, _) in all::<DeletedBuckets>(kv)? {
+        let mut names = heads.iter().filter(|((bucket, _), _)| *bucket == id);
+        let right = one::<Buckets>(kv, &id)?.is_none() && names.all(|(_, head)| head.deleted && !head.marker);
+        hold(right, || format!("the deleted bucket {id} has more than a trash"))?;
     }
     for (bucket, row) in all::<Lifecycles>(kv)? {
         let right = one::<Buckets>(kv, &bucket)?.is_some() && !row.rules.is_empty();
@@ -128,6 +133,6 @@ fn only_with_versioning(kv: &dyn KvRead, file: &v1::FileRow, row: &v1::VersionRo
     if file.purged || !(row.marker || row.own_id || row.past_since.is_some()) {
         return Ok(());
     }
-    let bucket = one::<Buckets>(kv, &bucket_of(file).map_err(|error| error.to_string())?)?;
+    let bucket = any_bucket(kv, &bucket_of(file).map_err(|error| error.to_string())?)?;
     hold(bucket.is_some_and(|bucket| has_versions(&bucket)), || "is in a bucket without versioning".into())
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use dfs_proto::v1;
 use dfs_types::{BucketId, PrincipalId};
 
-use super::{Found, all, hold, one, same};
+use super::{Found, all, any_bucket, hold, one, same};
 use crate::kv::KvRead;
-use crate::rows::buckets::Buckets;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::files::Files;
 use crate::rows::links::LinkTombstones;
 use crate::rows::meta::{ClusterMeta, Field};
@@ -81,14 +81,20 @@ pub(super) fn check(kv: &dyn KvRead) -> Found {
     let mut of_owners: BTreeMap<PrincipalId, Sums> = BTreeMap::new();
     for (id, row) in all::<OrphanedUploads>(kv)? {
         let has = sums.get(&id).copied().unwrap_or_default()[Part::Uploads as usize];
-        let right = has.files > 0 && row.uploads == Some(has) && one::<Buckets>(kv, &id)?.is_none();
+        let right = has.files > 0 && row.uploads == Some(has) && any_bucket(kv, &id)?.is_none();
         hold(right, || format!("deleted bucket {id} says it has uploads {:?}, has {has:?}", row.uploads))?;
         let owner = PrincipalId::from_slice(&row.owner).map_err(|error| error.to_string())?;
         let sum = &mut of_owners.entry(owner).or_default()[Part::Uploads as usize];
         *sum = v1::Amount { bytes: sum.bytes + has.bytes, files: sum.files + has.files };
     }
     let parts = |row: &v1::UsageRow| Part::ALL.map(|part| part.of(row));
-    for (id, bucket) in all::<Buckets>(kv)? {
+    let deleted = all::<DeletedBuckets>(kv)?;
+    for (id, _) in &deleted {
+        let has = sums.get(id).copied().unwrap_or_default();
+        let trash = has[Part::Kept as usize].files + has[Part::Protected as usize].files;
+        hold(trash > 0, || format!("the deleted bucket {id} has outlasted its trash"))?;
+    }
+    for (id, bucket) in all::<Buckets>(kv)?.into_iter().chain(deleted) {
         let has = sums.get(&id).copied().unwrap_or_default();
         let said = parts(&one::<BucketUsage>(kv, &id)?.unwrap_or_default());
         hold(said == has, || format!("bucket {} says it has {said:?}, has {has:?}", bucket.name))?;
@@ -108,7 +114,7 @@ pub(super) fn check(kv: &dyn KvRead) -> Found {
     let mut too_much = Vec::new();
     let keeps_too_much = |row: &v1::UsageRow| keeps_too_much(row, cluster.feature_level);
     for (id, row) in all::<BucketUsage>(kv)? {
-        let right = row != v1::UsageRow::default() && one::<Buckets>(kv, &id)?.is_some();
+        let right = row != v1::UsageRow::default() && any_bucket(kv, &id)?.is_some();
         hold(right, || format!("usage of bucket {id}, which has none or is gone"))?;
         too_much.extend(keeps_too_much(&row).then_some(Account::Bucket(id).key()));
     }

@@ -15,7 +15,7 @@ use crate::authz::{
 use crate::kv::{KvError, KvRead, Overlay, WriteSet};
 use crate::query::{self, ChunkView};
 use crate::rights::{self, Caller, Operation};
-use crate::rows::buckets::Buckets;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::incarnations::{IncarnationNumbers, Incarnations};
 use crate::rows::meta::{Clock, Counters, Field};
 use crate::rows::nodes::Nodes;
@@ -238,12 +238,16 @@ impl<'a> Ctx<'a> {
         Ok(level)
     }
 
-    /// None: there is no such bucket.
+    /// None: there is no such bucket, nor a deleted one that can be restored.
     pub fn owner_of(&self, bucket: BucketId) -> Result<Option<PrincipalId>, RowError> {
         if let Some((_, owner)) = self.bucket_owner.get().filter(|(known, _)| *known == bucket) {
             return Ok(Some(owner));
         }
-        let Some(row) = self.get::<Buckets>(&bucket)? else { return Ok(None) };
+        let row = match self.get::<Buckets>(&bucket)? {
+            None => self.get::<DeletedBuckets>(&bucket)?,
+            row => row,
+        };
+        let Some(row) = row else { return Ok(None) };
         let owner = PrincipalId::from_slice(&row.owner)
             .map_err(|error| RowError::inconsistent_row::<Buckets>(&bucket, error.to_string()))?;
         self.bucket_owner.set(Some((bucket, owner)));
@@ -296,7 +300,7 @@ impl<'a> Ctx<'a> {
     fn forget(&self, written: Kind) {
         match written {
             Kind::Meta => self.feature_level.set(None),
-            Kind::Bucket => self.bucket_owner.set(None),
+            Kind::Bucket | Kind::DeletedBucket => self.bucket_owner.set(None),
             _ => {}
         }
     }

@@ -1,31 +1,28 @@
-//! DropBucket: removes a bucket. It must have no names left. Deleted ones count too, unless the caller gives up the trash: then
-//! their rows outlive the bucket until the dropping queue has purged them. Uploads that were not committed do not keep it.
+//! DropBucket: removes a bucket that has no files left. Its trash stays, so that it can be restored (`rules/deleted_buckets.rs`),
+//! unless the caller gives that up. Below feature level 13 a trash that is not given up refuses. Uploads that were not committed do
+//! not keep the bucket.
 
 use dfs_proto::v1;
-use dfs_types::{BucketId, ErrorCode, PrincipalId};
+use dfs_types::{BucketId, ErrorCode};
 
 use super::ctx::{Ctx, Fault, OpResult, refuse};
 use crate::authz::{AccessRequest, S3Action};
 use crate::rights::Operation;
 use crate::rows::bucket_tags::BucketTags;
-use crate::rows::buckets::{Buckets, BucketsByName};
+use crate::rows::buckets::{Buckets, BucketsByName, DeletedBuckets};
 use crate::rows::conversions::Conversions;
 use crate::rows::cors::Cors;
 use crate::rows::feed::Notifications;
 use crate::rows::heads::Heads;
 use crate::rows::lifecycles::Lifecycles;
-use crate::rows::master_key::DeletedKeys;
-use crate::rows::meta::Field;
 use crate::rows::name_index::{LiveNames, MarkedNames};
-use crate::rows::parts::Multiparts;
-use crate::rows::published::PublicationsByKey;
 use crate::rows::websites::Websites;
 use crate::rows::{self, Tail};
 use crate::rules::forms::{self, Check};
 use crate::rules::import_origins::record_deleted_bucket;
 use crate::rules::{
-    access_lists, bound_links, buckets, features, feed, folder_moves, folder_shares, lower, permissions,
-    usage, versions,
+    access_lists, bound_links, buckets, deleted_buckets, features, feed, folder_moves, folder_shares, lower,
+    permissions, usage, versions,
 };
 
 pub(super) fn check(c: &v1::DropBucket) -> Check {
@@ -38,12 +35,22 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     // Deleted files keep their names until their keep time is over, or until somebody purges them. Files that
     // lost their name to another one can expire without the bucket's row.
     let first = rows::first::<Heads>(ctx.kv(), &id)?;
+    let keeps_trash = ctx.feature_level()? >= features::RELEASE_0_13;
     match &first {
         None => {}
         Some((_, head)) if !head.deleted => {
             return refuse(ErrorCode::BucketNotEmpty, format!("bucket {:?} still has files", c.name));
         }
-        Some(_) if c.purge_trash && ctx.feature_level()? >= features::RELEASE_0_12 => {
+        Some(_)
+            if keeps_trash
+                && c.purge_trash
+                && !ctx.viewer().is_some_and(|viewer| deleted_buckets::is_in_charge(viewer, &bucket)) =>
+        {
+            let message = "only its owner or an administrator purges the trash with a bucket, and not with a \
+                           restricted key: delete the bucket and leave its trash";
+            return refuse(ErrorCode::PermissionDenied, message);
+        }
+        Some(_) if keeps_trash || (c.purge_trash && ctx.feature_level()? >= features::RELEASE_0_12) => {
             check_trash(ctx, c, id, &bucket)?;
         }
         Some(_) => {
@@ -73,15 +80,20 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     if rows::exists::<Websites>(ctx.kv(), &id)? {
         ctx.delete::<Websites>(&id);
     }
-    let is_published = rows::first::<PublicationsByKey>(ctx.kv(), &id)?.is_some();
-    if is_published || rows::first::<Multiparts>(ctx.kv(), &id)?.is_some() {
+    if deleted_buckets::has_leftovers(ctx.kv(), id)? {
         // Nothing else would end them.
         let kind = v1::DroppingKind::Bucket.into();
         versions::queue(ctx, v1::DroppingRow { kind, id: id.to_vec().into(), ..Default::default() });
     }
-    if first.is_some() {
-        let kind = v1::DroppingKind::Trash.into();
-        versions::queue(ctx, v1::DroppingRow { kind, id: id.to_vec().into(), ..Default::default() });
+    let is_kept = keeps_trash && first.is_some() && !c.purge_trash;
+    let mut count = 0;
+    if is_kept {
+        let deleted_unix_ms = ctx.unix_ms;
+        ctx.put::<DeletedBuckets>(
+            &id,
+            &v1::BucketRow { deleted_unix_ms, has_access_row: false, ..bucket.clone() },
+        );
+        count = usage::uncount_bucket(ctx, id)?.max(1);
     }
     permissions::drop_bucket(ctx, id)?;
     folder_moves::drop_bucket(ctx, id)?;
@@ -89,19 +101,14 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::DropBucket) -> OpResult {
     folder_shares::drop_bucket(ctx, id)?;
     access_lists::drop_bucket(ctx, id, &bucket)?;
     lower(&mut ctx.count().buckets, 1);
-    if ctx.feature_level()? >= features::RELEASE_0_3 {
-        usage::drop_bucket(ctx, id, PrincipalId::from_slice(&bucket.owner)?)?;
-        // The bucket's key went with its row. The members' logs and older files still have it for a while.
-        let position = ctx.position;
-        ctx.put::<DeletedKeys>(&Field, &v1::DeletedKeysRow { position });
+    if !is_kept {
+        deleted_buckets::destroy(ctx, id, &bucket)?;
     }
-    Ok(v1::CommandResult::default())
+    Ok(v1::CommandResult { count, ..Default::default() })
 }
 
-/// Refuses unless all names of the bucket are in its trash, and the caller may purge them. It reads a few rows, however many
+/// Refuses unless all names of the bucket are in its trash, and the caller may purge them if asked to. It reads a few rows, however many
 /// names there are. A locked version is never in the trash, so it counts as stored.
-///
-/// Each refusal is `bucket_not_empty`, like that of an older cluster, so a client has one way to go on: key by key.
 fn check_trash(
     ctx: &mut Ctx<'_>,
     c: &v1::DropBucket,
@@ -115,6 +122,7 @@ fn check_trash(
     let why = match usage::stored_versions(ctx, id)?.map(|count| count.max(has_listed_name.into())) {
         None => "has deleted files, and its usage is still being counted: purge them first",
         Some(1..) => "still has files, past versions or delete markers",
+        Some(0) if !c.purge_trash => return Ok(()),
         Some(0) if !ctx.authorize(AccessRequest::PurgeTrash(bucket))?.is_allowed() => {
             "has deleted files that are still kept, and you may not purge them all at once: purge them first"
         }
@@ -134,7 +142,7 @@ mod tests {
 
     #[test]
     fn only_when_nothing_is_left() {
-        let mut world = World::new();
+        let mut world = World::at_level(features::RELEASE_0_12);
         let ann = world.user("ann");
         let bob = world.user("bob");
         let id = world.ok(ann, bucket("photos", 3, 1000)).created_id;

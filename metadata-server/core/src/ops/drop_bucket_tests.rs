@@ -9,7 +9,7 @@ use dfs_types::{BucketId, ErrorCode, FileId, PrincipalId};
 use super::policy_tests::{only_if, policy, statement};
 use crate::apply::{ENTRY_FORMAT, apply_entry};
 use crate::authz::policies::SECURE_TRANSPORT;
-use crate::authz::{AccessRequest, Action, Actions, EVERYONE, ScopeRequest, TicketScope, authorize};
+use crate::authz::{AccessRequest, Action, Actions, EVERYONE, authorize};
 use crate::query;
 use crate::rows;
 use crate::rows::dropping::Dropping;
@@ -212,34 +212,6 @@ fn an_open_import_keeps_its_trash() {
     let allowed = [v1::BucketRow { import, ..plain.clone() }, plain]
         .map(|row| authorize(&case.world.kv, &viewer, AccessRequest::PurgeTrash(&row)).unwrap().is_allowed());
     assert_eq!(allowed, [false, true]);
-}
-
-#[test]
-fn a_ticket_and_its_session_policy_must_cover_every_key() {
-    let case = Trashed::new();
-    let ticket = |key: &str, actions: Actions| {
-        let (bucket, key) = ("photos".into(), key.into());
-        let place = v1::ScopePlace { bucket, key, actions: actions.bits(), ..Default::default() };
-        TicketScope::from(v1::Scope { places: vec![place] })
-    };
-    let session = |statements: &[(bool, &str)]| {
-        let statements = statements.iter().map(|(denies, keys)| statement(*denies, EVERYONE, "s3:*", keys));
-        ticket("", Actions::ALL).with_session_policy(&v1::SessionPolicy { statements: statements.collect() })
-    };
-    for (scope, expected) in [
-        (ticket("", Actions::ALL), true),
-        (ticket("a", Actions::ALL), false),
-        (ticket("", Actions::WRITE.with(Action::Manage)), false),
-        (session(&[(false, "photos/*")]), true),
-        (session(&[(false, "*")]), true),
-        (session(&[(false, "photos/")]), false),
-        (session(&[(false, "photos/a*")]), false),
-        (session(&[(false, "*"), (true, "photos/b")]), false),
-    ] {
-        let viewer = case.world.viewer(case.ann).within(scope.to_wire());
-        let request = AccessRequest::Scope(ScopeRequest::PurgeTrash("photos"));
-        assert_eq!(authorize(&case.world.kv, &viewer, request).unwrap().is_allowed(), expected, "{scope:?}");
-    }
 }
 
 #[test]

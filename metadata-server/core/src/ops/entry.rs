@@ -12,8 +12,8 @@ use crate::rows::meta::{AppliedMeta, Field, StateHash};
 use crate::rows::requests::{Requests, RequestsByPosition};
 use crate::rows::{self, Row, RowError};
 use crate::rules::{
-    ended_shares, features, feed, file_locks, folder_moves, housekeeping, inconsistencies, leases,
-    name_index, opened_versions, preconditions, requests, shares, usage, wrapped_keys,
+    deleted_buckets, ended_shares, features, feed, file_locks, folder_moves, housekeeping, inconsistencies,
+    leases, name_index, opened_versions, preconditions, requests, shares, usage, wrapped_keys,
 };
 
 impl From<RowError> for ApplyError {
@@ -178,6 +178,7 @@ fn attempt(
     wrapped_keys::permit(tx, kind)?;
     opened_versions::permit(tx, kind)?;
     folder_moves::permit(tx, kind)?;
+    deleted_buckets::permit(tx, kind)?;
     let applied = leases::fence(&ctx, &command.lease_id).and_then(|()| super::apply_kind(&mut ctx, kind));
     if applied.is_ok() {
         folder_moves::fence(&ctx, kind)?;
@@ -185,6 +186,7 @@ fn attempt(
     let applied = applied.and_then(|result| {
         file_locks::end_deleted(&mut ctx, tx)?;
         shares::settle(&mut ctx, kind)?;
+        deleted_buckets::settle(&mut ctx)?;
         usage::settle(&mut ctx)?;
         name_index::settle(&mut ctx)?;
         preconditions::settle(&mut ctx, kind, command.unchanged_since)?;

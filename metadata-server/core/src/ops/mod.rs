@@ -65,6 +65,7 @@ mod open_import;
 mod pause_rebalancing;
 mod pause_worker;
 mod publish;
+mod purge_bucket;
 mod purge_chunks;
 mod purge_done;
 mod purge_orphans;
@@ -99,6 +100,7 @@ mod rename_prefix;
 mod renew_session;
 mod replace_node;
 mod replace_s3_key;
+mod restore_bucket;
 mod revoke_certificate;
 mod revoke_credential;
 mod rewrap_keys;
@@ -429,6 +431,8 @@ operations! {
     SetRights => set_rights: never,
     ImportIam => import_iam: always,
     SetPublicAcls => set_public_acls: never,
+    RestoreBucket => restore_bucket: never,
+    PurgeBucket => purge_bucket: never,
     SetAssignees => set_assignees: if_any_joins,
   }
 }

@@ -7,6 +7,7 @@ use dfs_types::{BucketId, FileId, RealmId, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult};
 use crate::rights::Operation;
+use crate::rows::buckets::Buckets;
 use crate::rows::chunks::Chunks;
 use crate::rows::dropping::Dropping;
 use crate::rows::files::Files;
@@ -127,6 +128,10 @@ fn end_in_bucket(
     left: usize,
 ) -> Result<(usize, Option<v1::DroppingRow>), Fault> {
     let bucket = BucketId::from_slice(&row.id)?;
+    // A restore waits until none is left, so these are new ones.
+    if ctx.get::<Buckets>(&bucket)?.is_some_and(|row| row.restored_position != 0) {
+        return Ok((0, None));
+    }
     let open = rows::scan::<Multiparts>(ctx.kv(), &bucket, None, left)?;
     for ((_, tail), ()) in &open {
         let (_, id) = listed(tail).ok_or_else(|| RowError::inconsistent(Kind::Multipart, "key"))?;

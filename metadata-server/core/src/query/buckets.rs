@@ -3,13 +3,15 @@
 use std::collections::BTreeSet;
 
 use dfs_proto::v1;
-use dfs_types::limits::MAX_LIST_ROWS_EXAMINED;
+use dfs_types::limits::{MAX_LIST_ENTRIES, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, DfsError, PrincipalId};
 
 use crate::authz::{AccessRequest, Rules, Viewer, authorize, shared_buckets};
 use crate::kv::KvRead;
-use crate::rows::buckets::{Buckets, BucketsByName};
+use crate::rows::buckets::{Buckets, BucketsByName, DeletedBuckets};
+use crate::rows::principals::Principals;
 use crate::rows::{self, Tail};
+use crate::rules::deleted_buckets::is_in_charge;
 
 pub fn bucket_by_id(kv: &dyn KvRead, id: BucketId) -> Result<Option<v1::BucketRow>, DfsError> {
     Ok(rows::get::<Buckets>(kv, &id)?)
@@ -70,6 +72,31 @@ pub fn buckets_page(
         page.next_after = last;
     }
     Ok(page)
+}
+
+/// The deleted buckets behind the id `after` that the viewer may restore, and the cursor of the next page. A page can be empty
+/// although there is a next one.
+pub fn deleted_buckets_page(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    after: Option<BucketId>,
+) -> Result<(Vec<v1::DeletedBucket>, Option<BucketId>), DfsError> {
+    let most = MAX_LIST_ENTRIES as usize;
+    let page = rows::scan::<DeletedBuckets>(kv, &(), after.as_ref(), most)?;
+    let next = page.get(most - 1).map(|(id, _)| *id);
+    let mut found = Vec::new();
+    for (id, row) in page.into_iter().filter(|(_, row)| is_in_charge(viewer, row)) {
+        let owner = rows::get::<Principals>(kv, &PrincipalId::from_slice(&row.owner)?)?;
+        found.push(v1::DeletedBucket {
+            bucket_id: row.bucket_id,
+            name: row.name,
+            owner_name: owner.unwrap_or_default().name,
+            deleted_unix_ms: row.deleted_unix_ms,
+            keep_ms: row.keep_ms,
+            trash: super::usage::trash_of(kv, id)?,
+        });
+    }
+    Ok((found, next))
 }
 
 /// The name of some bucket that belongs to this principal. It can go through all buckets.

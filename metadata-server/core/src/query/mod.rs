@@ -93,7 +93,7 @@ pub use backup::{ChunkPage, backup_records, chunk_page, records_backups, trash_h
 pub use bucket_settings::{bucket_tags, cors, cors_by_name, served_website, website};
 pub use bucket_shares::{Reader, Share};
 pub use bucket_versions::{ListedVersion, VersionsPage};
-pub use buckets::{BucketPage, bucket_rules, buckets_page, first_bucket_of};
+pub use buckets::{BucketPage, bucket_rules, buckets_page, deleted_buckets_page, first_bucket_of};
 pub use certificates::revoked_certificates;
 pub use chunk_pass::{RangePage, range_page, ranges_of_pass};
 pub(crate) use chunks::view;

@@ -8,15 +8,19 @@ use dfs_types::{BucketId, DfsError, ErrorCode, FileId, PrincipalId, Step};
 
 use crate::authz::Authorized;
 use crate::kv::KvRead;
-use crate::rows::buckets::Buckets;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::usage::{BucketUsage, KeptVersions, OwnerUsage, TooMuchKept};
-use crate::rows::{self, Kind, RowError};
+use crate::rows::{self, Kind, Row, RowError};
 use crate::rules::features::{self, RELEASE_0_3, RELEASE_0_5};
 
 /// None below feature level 3, because nothing is counted there.
 pub fn bucket_usage(kv: &dyn KvRead, bucket: Authorized<BucketId>) -> Result<Option<v1::Usage>, DfsError> {
     usage(kv, rows::get::<BucketUsage>(kv, &bucket)?)
+}
+
+pub(super) fn trash_of(kv: &dyn KvRead, bucket: BucketId) -> Result<Option<v1::Amount>, DfsError> {
+    Ok(usage(kv, rows::get::<BucketUsage>(kv, &bucket)?)?.and_then(|usage| usage.kept))
 }
 
 /// All buckets of this user together. None below feature level 3.
@@ -89,7 +93,8 @@ pub fn versions_without_room(kv: &dyn KvRead) -> Result<Vec<v1::VersionRef>, Dfs
         let buckets = if kind == Kind::BucketUsage as u8 {
             vec![BucketId(id)]
         } else {
-            buckets_of(kv, PrincipalId(id))?
+            let owner = PrincipalId(id);
+            [buckets_of::<Buckets>(kv, owner)?, buckets_of::<DeletedBuckets>(kv, owner)?].concat()
         };
         let mut oldest = Vec::new();
         for bucket in buckets {
@@ -105,11 +110,14 @@ pub fn versions_without_room(kv: &dyn KvRead) -> Result<Vec<v1::VersionRef>, Dfs
     Ok(found.into_iter().map(named).collect())
 }
 
-fn buckets_of(kv: &dyn KvRead, owner: PrincipalId) -> Result<Vec<BucketId>, RowError> {
+fn buckets_of<R: Row<Key = BucketId, Value = v1::BucketRow>>(
+    kv: &dyn KvRead,
+    owner: PrincipalId,
+) -> Result<Vec<BucketId>, RowError> {
     let most = MAX_LIST_ROWS_EXAMINED as usize;
     let (mut found, mut after) = (Vec::new(), None);
     loop {
-        let page = rows::scan_each::<Buckets>(kv, &(), after.as_ref(), most)?;
+        let page = rows::scan_each::<R>(kv, &(), after.as_ref(), most)?;
         let is_theirs = |row: &Result<v1::BucketRow, RowError>| {
             row.as_ref().is_ok_and(|row| row.owner.as_ref() == owner.as_bytes())
         };

@@ -1,4 +1,4 @@
-//! Buckets, by id and by name.
+//! Buckets, by id and by name, and deleted ones that can be restored.
 
 use dfs_proto::v1;
 use dfs_types::BucketId;
@@ -10,6 +10,9 @@ row!(Buckets: Bucket, BucketId => v1::BucketRow);
 row!(
     /// (name) -> id.
     BucketsByName: BucketByName, Tail => v1::IdRow);
+row!(
+    /// (id): the row that the bucket had, while its trash is not empty. Level 13
+    DeletedBuckets: DeletedBucket, BucketId => v1::BucketRow);
 
 #[cfg(test)]
 mod tests {
@@ -19,6 +22,12 @@ mod tests {
     #[test]
     fn rows() {
         let row = v1::BucketRow { name: "photos".into(), keep_ms: 7, ..Default::default() };
+        golden::<DeletedBuckets>(
+            BucketId([1; 16]),
+            row.clone(),
+            "2201010101010101010101010101010101",
+            "01120670686f746f732007",
+        );
         golden::<Buckets>(
             BucketId([1; 16]),
             row,

@@ -103,6 +103,7 @@ kinds! {
     PolicyHolder = 0x1b,
     Bucket = 0x20,
     BucketByName = 0x21,
+    DeletedBucket = 0x22,
     Head = 0x30,
     File = 0x31,
     Version = 0x32,

@@ -32,6 +32,11 @@ pub(crate) fn of_new_bucket(ctx: &Ctx<'_>) -> Result<Option<DefaultRedundancy>, 
     Ok(cluster(ctx)?.as_ref().map(default_redundancy))
 }
 
+/// What the buckets that follow the default have. None below feature level 11.
+pub(crate) fn of_followers(ctx: &Ctx<'_>) -> Result<Option<v1::Policy>, RowError> {
+    Ok(cluster(ctx)?.filter(|row| row.default_copies > 0).map(|row| default_for(row.default_copies)))
+}
+
 fn cluster(ctx: &Ctx<'_>) -> Result<Option<v1::ClusterRow>, RowError> {
     Ok(ctx.get::<ClusterMeta>(&Field)?.filter(|cluster| cluster.feature_level >= RELEASE_0_11))
 }

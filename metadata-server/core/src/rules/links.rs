@@ -4,7 +4,7 @@ use dfs_proto::v1;
 use dfs_types::limits::{MAX_LINK_NOTES, MAX_LINKS};
 use dfs_types::{BucketId, CredentialId, PrincipalId};
 
-use super::features::{RELEASE_0_9, RELEASE_0_13};
+use super::features::{self, RELEASE_0_9, RELEASE_0_13};
 use super::forms::{self, Check, invalid};
 use super::{bound_links, credentials, identities, usage, versions};
 use crate::authz::has_expired;
@@ -68,9 +68,16 @@ pub(crate) fn bound_to(row: &v1::LinkRow) -> Option<CredentialId> {
 }
 
 /// Whether the credential to which the link is bound is gone. Somebody who has stolen a key could otherwise leave links
-/// behind, and a key is revoked to end everything that it has opened.
+/// behind, and a key is revoked to end everything that it has opened. Restoring a bucket revokes its older links too, because
+/// those that no index by bucket lists have outlasted its deletion.
 pub(crate) fn is_revoked(kv: &dyn KvRead, owner: PrincipalId, row: &v1::LinkRow) -> Result<bool, RowError> {
     let Some(id) = bound_to(row) else { return Ok(true) };
+    if features::level(kv)? >= RELEASE_0_13
+        && let Ok(bucket) = BucketId::from_slice(&row.bucket_id)
+        && rows::get::<Buckets>(kv, &bucket)?.is_some_and(|bucket| bucket.restored_position > row.position)
+    {
+        return Ok(true);
+    }
     // The id of a user stands for the user's first API key.
     if id.0 == owner.0 {
         return Ok(rows::get::<Principals>(kv, &owner)?.is_none_or(|user| user.key_hash.is_empty()));

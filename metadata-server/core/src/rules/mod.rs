@@ -11,6 +11,7 @@ pub(crate) mod chunks;
 pub(crate) mod clocks;
 pub(crate) mod credentials;
 pub(crate) mod default_copies;
+pub(crate) mod deleted_buckets;
 pub(crate) mod edits;
 pub(crate) mod ended_denies;
 pub(crate) mod ended_shares;

@@ -295,6 +295,26 @@ pub(crate) fn count_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<(), Ro
     each(ctx, bucket, |row| Part::Buckets.add(row, v1::Amount { bytes: 0, files: 1 }))
 }
 
+/// The bucket is deleted, and only its trash and its uploads still count. Returns the number of versions in its trash.
+pub(crate) fn uncount_bucket(ctx: &mut Ctx<'_>, bucket: BucketId) -> Result<u64, RowError> {
+    let has = change(ctx, Account::Bucket(bucket))?.now;
+    each(ctx, bucket, |row| Part::Buckets.take(row, Part::Buckets.of(&has)))?;
+    Ok(versions_in_trash(&has))
+}
+
+fn versions_in_trash(row: &v1::UsageRow) -> u64 {
+    Part::Kept.of(row).files + Part::Protected.of(row).files
+}
+
+/// The buckets whose trash this command has emptied.
+pub(crate) fn emptied_trashes(ctx: &Ctx<'_>) -> Vec<BucketId> {
+    let emptied = |(account, Change { before, now, .. }): (&Account, &Change)| match account {
+        Account::Bucket(id) if versions_in_trash(before) > 0 && versions_in_trash(now) == 0 => Some(*id),
+        _ => None,
+    };
+    ctx.usage.rows.iter().filter_map(emptied).collect()
+}
+
 /// A share link of this user has left a tombstone. No quota is a reason to refuse that.
 pub(crate) fn count_link_tombstone(ctx: &mut Ctx<'_>, owner: PrincipalId) -> Result<(), RowError> {
     change(ctx, Account::Owner(owner))?.now.link_tombstones += 1;
@@ -410,7 +430,7 @@ pub(crate) fn end_upload(
     }
     let Some(bytes) = upload.reserved else { return Ok(()) };
     let one = v1::Amount { bytes, files: 1 };
-    if ctx.get::<Buckets>(&bucket)?.is_none() {
+    if ctx.owner_of(bucket)?.is_none() {
         return end_orphaned_upload(ctx, bucket, one);
     }
     each(ctx, bucket, |row| Part::Uploads.take(row, one))

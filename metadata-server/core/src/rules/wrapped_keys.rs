@@ -10,7 +10,7 @@ use dfs_types::{DfsError, ErrorCode};
 
 use crate::kv::KvRead;
 use crate::ops::ctx::{Ctx, Fault};
-use crate::rows::buckets::Buckets;
+use crate::rows::buckets::{Buckets, DeletedBuckets};
 use crate::rows::credentials::Credentials;
 use crate::rows::enrollment::Issuer;
 use crate::rows::master_key::MasterKeys;
@@ -98,6 +98,7 @@ places! {
     6 SigningKeys under (), Signing |id, _| id.to_vec().into(), wrapped_secret;
     7 Credentials under (), S3Key |id, _| id.to_vec().into(), wrapped_secret;
     8 Issuer under (), Issuer |_, row| row.current.iter().flat_map(|ca| ca.fingerprint.clone()).take(16).collect(), wrapped_key;
+    9 DeletedBuckets under (), Bucket |_, row| row.bucket_id.clone(), wrapped_kek;
 }
 
 /// The wrapped key that a command brings into the state.

@@ -70,14 +70,16 @@ pub struct BucketDeleted {
     pub name: String,
     pub position: u64,
     /// The bucket's key is destroyed. Logs and snapshots of the servers have it until this time at the latest, and older
-    /// backups have it until they are deleted. Missing if the cluster is below feature level 3.
+    /// backups have it until they are deleted. Missing if the bucket can be restored, and below feature level 3.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub key_erased_by: Option<String>,
+    /// Versions in the bucket's trash. Unless this is 0, `dfsctl bucket restore` brings the bucket back until they have expired.
+    pub kept_versions: u64,
 }
 
 impl BucketDeleted {
     pub fn new(name: String, done: &v1::DeleteBucketResponse) -> Self {
         let key_erased_by = (done.erased_unix_ms > 0).then(|| rfc3339(done.erased_unix_ms));
-        Self { name, position: done.position, key_erased_by }
+        Self { name, position: done.position, key_erased_by, kept_versions: done.kept_versions }
     }
 }

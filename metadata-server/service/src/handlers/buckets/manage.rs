@@ -1,9 +1,9 @@
-//! Buckets: create, get, list, set, delete.
+//! Buckets: create, get, list, set.
 
 use chunk_format::keys::Kek;
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_ERASE_POSTPONEMENT_MS, MAX_LIST_ENTRIES};
+use dfs_types::limits::{DEFAULT_KEEP_MS, MAX_LIST_ENTRIES};
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode, Step};
 use metadata_core::apply::RELEASE_0_11;
 use metadata_core::authz::{
@@ -19,11 +19,7 @@ use crate::handlers::users::principals::{grantee, name_of, named};
 use crate::keyring::FIRST_KEK_GENERATION;
 use crate::pipeline::session::{Session, cluster_row};
 
-/// From this feature level on, members erase the keys of deleted buckets from their logs and older files.
-const ERASES_SINCE_LEVEL: u32 = 3;
 const VERSIONING_SINCE_LEVEL: u32 = 5;
-/// Erasing may take so long once it is due.
-const ERASING_TAKES_MS: u64 = 60_000;
 
 fn message(
     kv: &dyn KvRead,
@@ -305,31 +301,8 @@ impl Session {
     }
 
     /// The bucket as it is after a command at this position.
-    fn bucket_after(&self, name: &BucketName, position: u64) -> Result<v1::Bucket, DfsError> {
+    pub(super) fn bucket_after(&self, name: &BucketName, position: u64) -> Result<v1::Bucket, DfsError> {
         self.full_message(&self.local()?, name, position)
-    }
-
-    pub async fn delete_bucket(
-        &self,
-        request: v1::DeleteBucketRequest,
-    ) -> Result<v1::DeleteBucketResponse, DfsError> {
-        let name = BucketName::new(request.name.as_str())?;
-        self.require_scope(ScopeRequest::ChangeBucket(name.as_str(), BucketChange::Delete))?;
-        // A ticket that is not good for the whole trash still deletes a bucket without one.
-        let purge_trash =
-            request.purge_trash && self.require_scope(ScopeRequest::PurgeTrash(name.as_str())).is_ok();
-        let command =
-            v1::DropBucket { name: name.to_string(), purge_trash, unchanged_since: request.unchanged_since };
-        // The bucket is not looked up first, because a repeated call must get the stored answer although it is gone.
-        let result = self.propose(&request.mutation, Kind::DropBucket(command)).await?;
-        let erased = cluster_row(&self.local()?)?.feature_level >= ERASES_SINCE_LEVEL;
-        let parts = self.parts();
-        let postponed_ms = if parts.consensus.postpones_erasure() { MAX_ERASE_POSTPONEMENT_MS } else { 0 };
-        let by = parts.clock.unix_millis() + parts.erase_delay_ms + postponed_ms + ERASING_TAKES_MS;
-        Ok(v1::DeleteBucketResponse {
-            position: result.position,
-            erased_unix_ms: if erased { by } else { 0 },
-        })
     }
 }
 

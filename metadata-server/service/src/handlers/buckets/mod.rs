@@ -7,6 +7,7 @@ pub mod quotas;
 mod anonymous_policy;
 mod cors;
 mod default_redundancy;
+mod deletion;
 mod folder_grants;
 mod import;
 mod lifecycle;
