@@ -1,4 +1,5 @@
-//! Makes the buckets of the values, and puts S3 keys into Secrets. It deletes no bucket, and revokes or replaces no key.
+//! Makes the buckets of the values, and puts S3 keys into Secrets. It deletes no bucket, and revokes only the keys that the
+//! values no longer have.
 
 use dfs_client::{ApiKeyOptions, BucketOptions, Client, ErrorCode, Policy, S3KeyOptions, v1};
 
@@ -69,15 +70,24 @@ pub(super) async fn run(job: &mut Job, client: &Client) -> Result<(), CliError> 
     let is_left = |key: &&v1::S3KeyInfo| {
         key.label.starts_with(S3KeySpec::LABEL_PREFIX) && !in_use.contains(&key.access_key)
     };
-    job.report.warnings.extend(keys.iter().filter(is_left).map(|key| {
-        format!(
-            "an S3 key that was made for {} is in no Secret of the values, and is still valid. When nothing uses it: \
-             `dfsctl s3key revoke {}`",
-            key.label,
-            format::id(&key.credential_id)
-        )
-    }));
+    for key in keys.iter().filter(is_left) {
+        if is_dropped(key, &release.s3_keys) {
+            client.revoke_api_key(&key.credential_id).await?;
+            job.done(format!("revoked the S3 key of {}, which the values no longer have", key.label));
+        } else {
+            // Pods keep the former key in their environment until they restart.
+            job.report.warnings.push(format!(
+                "the former S3 key of {} is still valid. When its pods have restarted: `dfsctl s3key revoke {}`",
+                key.label,
+                format::id(&key.credential_id)
+            ));
+        }
+    }
     Ok(())
+}
+
+fn is_dropped(key: &v1::S3KeyInfo, specs: &[S3KeySpec]) -> bool {
+    key.label.starts_with(S3KeySpec::LABEL_PREFIX) && specs.iter().all(|spec| spec.label() != key.label)
 }
 
 async fn bucket(job: &mut Job, client: &Client, spec: &BucketSpec) -> Result<(), CliError> {
@@ -231,6 +241,8 @@ mod tests {
             actions: spec.actions(),
             ..Default::default()
         }];
+        assert!(is_dropped(&keys[0], &[]) && !is_dropped(&keys[0], std::slice::from_ref(&spec)));
+        assert!(!is_dropped(&v1::S3KeyInfo { label: "by hand".into(), ..Default::default() }, &[]));
         let mut secret = Secret::absent("web", "app");
         assert!(key_in(&secret, &spec, &keys).unwrap().is_none());
         secret.object["metadata"]["resourceVersion"] = json!("7");
