@@ -272,6 +272,8 @@ async fn end_backups(
         if let Some(client) = client
             && let Err(error) =
                 async { withdraw(&client?, &schedule, EndCause::MachineLeft, context.output).await }.await
+            // `machine remove` has told the cluster, and revoked the schedule's key.
+            && (admin.is_some() || error.exit != Exit::Denied)
         {
             context.output.warning(format!(
                 "the cluster was not told, and reports {name} only once it is late: {}",

@@ -61,6 +61,8 @@ pub struct Removal {
     /// The backup schedules of the machines that go.
     #[serde(skip)]
     schedules: Vec<v1::BackupJob>,
+    #[serde(skip)]
+    schedule_keys: Vec<bytes::Bytes>,
     /// What it may cost although it loses no data.
     #[serde(skip)]
     pub risks: Vec<String>,
@@ -212,15 +214,22 @@ pub async fn assess(plan: &RemovalPlan, client: &Client, output: Output) -> Resu
     let is_out = |server: &Server| plan.servers.contains(server) || plan.adopted.contains(&server.name);
     whole.retain(|machine| machine.servers.iter().all(is_out));
     let keys = LeftKeys::find(plan, &revoked, &status, client).await?;
+    let schedules = ending::schedules_of(&whole, &status);
+    let schedule_keys = ending::keys_of(client, &schedules, &whole).await?;
     Ok(Removal {
-        revoked_api_keys: keys.ids(),
+        revoked_api_keys: keys
+            .ids()
+            .into_iter()
+            .chain(schedule_keys.iter().map(|id| format::id(id)))
+            .collect(),
         keys,
         nodes: names(ServerRole::Chunk),
         members: names(ServerRole::Metadata),
         revoked,
         dry_run: true,
         certificates: revoking.iter().filter_map(|info| info.certificate.clone()).collect(),
-        schedules: ending::schedules_of(&whole, &status),
+        schedules,
+        schedule_keys,
         risks: removal_risks::risks(plan, client).await?,
     })
 }
@@ -257,6 +266,9 @@ pub async fn execute(
     remove_members(plan.with_role(ServerRole::Metadata).filter(|member| member.is_up), client).await?;
     for job in &removal.schedules {
         ending::record_end(client, job).await?;
+    }
+    for id in &removal.schedule_keys {
+        client.revoke_api_key(id).await?;
     }
     removal.keys.revoke(client).await?;
     for certificate in &removal.certificates {

@@ -10,6 +10,8 @@ use super::record::{self, records};
 use crate::machine::backup_timer::LocalSchedule;
 use crate::{CliError, Exit, Output, format};
 
+const KEY_LABEL: &str = "backup schedule ";
+
 #[derive(Clone, Copy)]
 pub(crate) enum EndCause {
     NotWanted,
@@ -41,6 +43,35 @@ fn runs_on(job: &v1::BackupJob, machine: &Machine) -> bool {
     }
     let (host, label) = (machine.host(), machine.host().split('.').next().unwrap_or_default());
     [machine.name.as_str(), host, label].iter().any(|name| name.eq_ignore_ascii_case(&job.machine))
+}
+
+/// It names the machine, so that the key can be revoked from elsewhere.
+pub(super) fn key_label(job: &v1::BackupJob) -> String {
+    let machine = if job.cluster_machine.is_empty() { &job.machine } else { &job.cluster_machine };
+    format!("{KEY_LABEL}{} on {machine}", job.name)
+}
+
+/// A schedule that has moved on has left its key on the machine. Labels of release 1.0.0-rc.2 name only the schedule.
+fn is_key_of(label: &str, jobs: &[v1::BackupJob], machines: &[Machine]) -> bool {
+    let Some(schedule) = label.strip_prefix(KEY_LABEL) else { return false };
+    let machine = schedule.split_once(" on ").map(|(_, machine)| machine);
+    jobs.iter().any(|job| schedule == job.name || label == key_label(job))
+        || machines.iter().any(|one| machine == Some(one.name.as_str()))
+}
+
+/// The ids of the API keys of these schedules, and of all schedules that these machines have had, but for the caller's own key.
+pub(crate) async fn keys_of(
+    client: &Client,
+    jobs: &[v1::BackupJob],
+    machines: &[Machine],
+) -> Result<Vec<bytes::Bytes>, CliError> {
+    let (in_use, mut found) = (client.who_am_i().await?.credential_id, Vec::new());
+    for admin in client.principals().await?.iter().filter(|user| user.role() == v1::Role::Admin) {
+        let keys = client.api_keys(&admin.name).await?.into_iter();
+        found.extend(keys.filter(|key| is_key_of(&key.label, jobs, machines)).map(|key| key.credential_id));
+    }
+    found.retain(|id| *id != in_use);
+    Ok(found)
 }
 
 /// As a failure, which a cluster at feature level 10 reports too.
@@ -121,6 +152,23 @@ mod tests {
         };
         assert!(ends("storage7", "b") && ends("B", ""));
         assert!(!ends("b", "b2") && !ends("a", ""));
+    }
+
+    #[test]
+    fn a_machine_takes_only_its_own_keys_along() {
+        let jobs =
+            [v1::BackupJob { name: "daily".into(), cluster_machine: "b".into(), ..Default::default() }];
+        let machines = [Machine { name: "b".into(), servers: Vec::new() }];
+        for (label, expected) in [
+            ("backup schedule daily on b", true),
+            ("backup schedule daily", true),
+            ("backup schedule moved on b", true),
+            ("backup schedule daily on a", false),
+            ("backup schedule hourly", false),
+            ("operator on b", false),
+        ] {
+            assert_eq!(is_key_of(label, &jobs, &machines), expected, "{label}");
+        }
     }
 
     #[test]

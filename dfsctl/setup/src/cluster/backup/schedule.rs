@@ -9,7 +9,7 @@ use dfs_types::ids::hex;
 use serde_json::json;
 use zeroize::Zeroizing;
 
-use super::ending::{EndCause, forget, revoke_key, withdraw};
+use super::ending::{EndCause, forget, key_label, keys_of, revoke_key, withdraw};
 use super::record::{self, parse_name, parse_period, records};
 use super::target::{mount_point, try_bucket, try_folder};
 use super::{BackupJobArgs, KEEP};
@@ -204,7 +204,7 @@ async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<Loca
         schedule.mount_point = mount_point(Path::new(&schedule.target));
     }
     let former = LocalSchedule::read(&job.name).ok().flatten();
-    let label = format!("backup schedule {}", job.name);
+    let label = key_label(&job);
     let key =
         client.create_api_key(&ApiKeyOptions { label, ..Default::default() }, "").await.map_err(|error| {
             CliError::from(error)
@@ -236,11 +236,18 @@ async fn install(args: &AddArgs, client: &Client, output: Output) -> Result<Loca
 async fn remove(name: &str, context: &Context) -> Result<(), CliError> {
     let (client, local) = (context.client().await, LocalSchedule::read(name)?);
     let Some(local) = local else {
-        let job = forget(&client?, name).await?.ok_or_else(|| no_schedule(name))?;
+        let client = client?;
+        // First, so that the command can be repeated.
+        let known = records(&client).await?.unwrap_or_default().into_iter().filter_map(|record| record.job);
+        let jobs: Vec<_> = known.filter(|job| job.name == name).collect();
+        for id in keys_of(&client, &jobs, &[]).await? {
+            client.revoke_api_key(&id).await?;
+        }
+        let job = forget(&client, name).await?.ok_or_else(|| no_schedule(name))?;
         return context.output.result(&json!({ "name": name, "timer_removed": false }), || {
             format!(
                 "The cluster has forgotten the schedule {name}, which ran on {}. If its timer, cron job or CronJob still exists, end\n\
-                 it there, or its next run brings the schedule back. If that machine is gone, revoke the API key \"backup schedule {name}\".",
+                 it there. The API key of a timer is revoked, but the next run of another job brings the schedule back.",
                 format::printable(&job.machine)
             )
         });
