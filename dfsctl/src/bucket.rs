@@ -357,9 +357,6 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));
             let handover = Handover::before(&client, &name, &options.owner).await;
             let mut bucket = client.set_bucket(&name, options).await?;
-            if let Some(handover) = handover {
-                handover.name_losers(&client, &bucket, context).await;
-            }
             if publish.is_some_and(|profile| profile != v1::DagProfile::Unspecified) {
                 context.output.note("hidden files and folders, such as .env, are left out: `dfsctl ipfs publish --hidden` publishes them");
             }
@@ -371,6 +368,9 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
             let ended = name_ended_links(&bucket, context);
+            if let Some(handover) = handover {
+                handover.name_losers(&client, &bucket, context).await?;
+            }
             if wait {
                 bucket = bucket_conversion::wait(&client, bucket, context).await?;
                 return show_with(&bucket, Backlog::Exactly(0), Some(ended), context);
@@ -401,7 +401,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 let wanted = v1::SetBucketAccessRequest { name, setting, policy, ..Default::default() };
                 let effects = SideEffects::of(&client, Change::SetBucketAccess(wanted.clone())).await;
                 client.set_bucket_access(wanted).await?;
-                ended = effects.name_ended(context.output);
+                ended = effects.name_ended(context.output)?;
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;
             let text = (!policy.is_empty()).then_some(&policy);

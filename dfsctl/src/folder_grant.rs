@@ -89,7 +89,7 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
             let response = client.share_folder(&folder.folder(), &with, level.actions().bits()).await?;
             let grant = response.grant.unwrap_or_default();
             let mut value = grant_json(&grant);
-            value["ended_links"] = effects.name_ended(context.output);
+            value["ended_links"] = effects.name_ended(context.output)?;
             if !is_directory(client, &folder).await.unwrap_or(true) {
                 let note = format!("no file is in dfs:/{} yet: what is put there will be shared", grant.path);
                 context.output.note(format::printable(&note));
@@ -114,7 +114,7 @@ pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Contex
             }
             held_revocation::warn(response.position, context.output);
             let mut value = grant_json(&grant);
-            value["ended_links"] = effects.name_ended(context.output);
+            value["ended_links"] = effects.name_ended(context.output)?;
             context.output.result(&value, || format::printable(&format!("ended {}", describe(&grant))))
         }
         GrantCommand::Grants { folder } => {

@@ -3,10 +3,10 @@
 
 use std::collections::BTreeMap;
 
-use dfs_client::{Client, v1};
+use dfs_client::{Client, DfsError, v1};
 
 use crate::access::who;
-use crate::{Context, format};
+use crate::{CliError, Context, format};
 
 const MAX_NAMED: usize = 10;
 
@@ -21,40 +21,47 @@ enum Extent {
     All,
 }
 
-pub(crate) struct Handover {
-    former_owner: String,
-    holders: Holders,
-}
+/// The former owner, and the holders before the change.
+pub(crate) struct Handover(dfs_client::Result<(String, Holders)>);
 
 impl Handover {
-    /// None if no owner is given, or if the cluster has no report of access, and so no policies.
+    /// None if no owner is given. An error does not prevent the change, whose own refusal is the one that counts.
     pub async fn before(client: &Client, bucket: &str, new_owner: &str) -> Option<Self> {
         if new_owner.is_empty() {
             return None;
         }
-        let holders = holders(client, bucket).await.ok()?;
-        Some(Self { former_owner: client.bucket(bucket).await.ok()?.owner_name, holders })
+        let former = async { Ok((client.bucket(bucket).await?.owner_name, holders(client, bucket).await?)) };
+        Some(Self(former.await))
     }
 
-    pub async fn name_losers(self, client: &Client, bucket: &v1::Bucket, context: &Context) {
+    pub async fn name_losers(
+        self,
+        client: &Client,
+        bucket: &v1::Bucket,
+        context: &Context,
+    ) -> Result<(), CliError> {
         let name = &bucket.name;
-        let Ok(now) = holders(client, name).await else {
-            return context
-                .output
-                .warning(format!("who has lost access is unknown: see `dfsctl access dfs://{name}/`"));
+        let unknown = |error: DfsError| {
+            CliError::failed(format!(
+                "{name} has its new owner, but who has lost access is unknown: {}",
+                error.message
+            ))
+            .with_hint(format!("`dfsctl access dfs://{name}/` shows who has access now"))
         };
+        let (former_owner, former) = self.0.map_err(unknown)?;
+        let now = holders(client, name).await.map_err(unknown)?;
         let has_lost = |(holder, before): &(&String, &[Extent; 4])| {
             let after = now.get(*holder).copied().unwrap_or_default();
-            ![&self.former_owner, &bucket.owner_name].contains(holder)
+            ![&former_owner, &bucket.owner_name].contains(holder)
                 && before.iter().zip(after).any(|(before, after)| *before > after)
         };
-        let losers: Vec<_> =
-            self.holders.iter().filter(has_lost).map(|(holder, _)| holder.as_str()).collect();
+        let losers: Vec<_> = former.iter().filter(has_lost).map(|(holder, _)| holder.as_str()).collect();
         if let Some(losers) = some_of(&losers) {
             let warning =
                 format!("with the former owner's rights, access to {name} has ended or shrunk for {losers}");
             context.output.warning(format::printable(&warning));
         }
+        Ok(())
     }
 }
 

@@ -91,7 +91,7 @@ pub(crate) async fn run(args: PolicyArgs, context: &Context) -> Result<(), CliEr
             policy.warnings.iter().for_each(|warning| context.output.warning(warning));
             held_revocation::warn(policy.position, context.output);
             let mut value = json!(IamPolicy::new(&policy, Dialect::Dfsctl));
-            value["ended_links"] = effects.name_ended(context.output);
+            value["ended_links"] = effects.name_ended(context.output)?;
             context
                 .output
                 .result(&value, || format!("{name} is stored. Its Allows reach {}", reach_of(&policy)))
@@ -191,7 +191,7 @@ async fn attach(
         if attached { None } else { Some(SideEffects::of(client, Change::SetAssignees(detaching)).await) };
     let holder = client.attach_iam_policy(name, with, attached).await?;
     held_revocation::warn(holder.position, context.output);
-    let ended = effects.map_or_else(|| json!([]), |effects| effects.name_ended(context.output));
+    let ended = effects.map_or_else(|| Ok(json!([])), |effects| effects.name_ended(context.output))?;
     let policy = client.iam_policy(name).await?;
     if attached {
         policy.warnings.iter().for_each(|warning| context.output.warning(warning));

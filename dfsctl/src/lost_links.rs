@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::file::folder_links::LinkReport;
 use crate::link::links_json;
-use crate::{Output, format};
+use crate::{CliError, Output, format};
 
 pub(crate) struct SideEffects(dfs_client::Result<v1::ChangePreview>);
 
@@ -26,14 +26,17 @@ impl SideEffects {
         denies.chain(links.lines("This will end")).collect()
     }
 
-    /// Call it after the change. Returns the links as JSON.
-    pub fn name_ended(self, output: Output) -> Value {
-        let preview = self.0.unwrap_or_else(|error| {
-            output.warning(format!("share links and Denies may have ended unnamed: {}", error.message));
-            v1::ChangePreview::default()
-        });
+    /// Call it after the change. Returns the links as JSON, and fails if they are not known.
+    pub fn name_ended(self, output: Output) -> Result<Value, CliError> {
+        let preview = self.0.map_err(|error| {
+            let message = format!(
+                "the change is made, but which links and Denies it has ended is unknown: {}",
+                error.message
+            );
+            CliError::failed(message).with_hint("`dfsctl access dfs://BUCKET/` shows who has access now")
+        })?;
         preview.ended_denies.iter().for_each(|deny| output.note(format!("ended {}", describe(deny))));
-        name(preview.ended_shares.unwrap_or_default(), output)
+        Ok(name(preview.ended_shares.unwrap_or_default(), output))
     }
 }
 

@@ -209,7 +209,7 @@ async fn set(
         let effects = SideEffects::of(client, Change::SetPrincipal(request)).await;
         (effects, client.set_principal(&name, Some(role), None).await?)
     };
-    effects.name_ended(context.output);
+    effects.name_ended(context.output)?;
     Ok(user)
 }
 
@@ -277,7 +277,7 @@ async fn remove(
     }
     let done = client.remove_principal(name).await?;
     if let Some(effects) = effects {
-        effects.name_ended(context.output);
+        effects.name_ended(context.output)?;
     }
     held_revocation::warn(done.position, context.output);
     context
@@ -432,7 +432,7 @@ async fn change(
             if member { None } else { Some(SideEffects::of(client, Change::SetAssignees(leaving)).await) };
         let done = client.set_membership(group, user, member).await?;
         if let Some(effects) = effects {
-            effects.name_ended(context.output);
+            effects.name_ended(context.output)?;
         }
         held_revocation::warn(done.position, context.output);
     }

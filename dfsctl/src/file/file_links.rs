@@ -4,6 +4,7 @@
 use dfs_client::{Client, v1};
 
 use super::folder_links::LinkReport;
+use crate::CliError;
 
 pub(super) struct FileLinks {
     /// Of a file, or of a folder with a slash at its end.
@@ -12,7 +13,7 @@ pub(super) struct FileLinks {
 }
 
 impl FileLinks {
-    /// An error does not keep the files from moving. It becomes a warning.
+    /// An error does not keep the files from moving. The command fails after the move.
     pub async fn find(client: &Client, path: String, leaves_bucket: bool) -> Self {
         let mut before = client.file_links(&path).await;
         if let Ok(links) = &mut before {
@@ -24,10 +25,13 @@ impl FileLinks {
     /// Those that give nothing any more.
     pub async fn ended(&self, client: &Client) -> LinkReport {
         let unsearched = |why: &str| {
-            let path = &self.path;
-            LinkReport::unsearched(format!(
-                "share links to files at dfs:/{path} may have ended unnamed: {why}"
-            ))
+            let message = format!(
+                "which share links to files at dfs:/{} the move has ended is unknown: {why}",
+                self.path
+            );
+            LinkReport::failed(
+                CliError::failed(message).with_hint("`dfsctl share ls` shows the links that work"),
+            )
         };
         let before = match &self.before {
             Ok(links) if links.is_empty() => return LinkReport::default(),

@@ -35,7 +35,7 @@ impl LinkReport {
             Err(error) => {
                 let message =
                     format!("the share links to {folder} were not ended, nor its grants: {}", error.message);
-                Self { failure: Some(not_ended(folder, message)), incomplete: true, ..Default::default() }
+                Self::failed(not_ended(folder, message))
             }
         }
     }
@@ -138,8 +138,12 @@ impl LinkReport {
     }
 
     /// For links that a search could not find.
-    pub fn unsearched(warning: String) -> Self {
+    fn unsearched(warning: String) -> Self {
         Self { incomplete: true, warnings: vec![warning], ..Default::default() }
+    }
+
+    pub fn failed(failure: CliError) -> Self {
+        Self { incomplete: true, failure: Some(failure), ..Default::default() }
     }
 
     /// Notes what the cluster has ended with a rename or a delete.
