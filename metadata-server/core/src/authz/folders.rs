@@ -1,12 +1,14 @@
 //! Folder grants: what a permission allows in a bucket, for the keys below one prefix. The prefix ends with a slash, so a list of
 //! `a/` is inside a grant of `a/`, and a list of `a` or of the bucket is not. No grant manages or purges.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1;
 use dfs_types::limits::MAX_FOLDER_GRANTS;
 use dfs_types::{Action, Actions, BucketId, PrincipalId};
 
 use super::permissions::bucket_id;
-use super::{AccessRequest, Decision, S3Action, Target, Viewer, denied};
+use super::{AccessRequest, Decision, Rules, S3Action, Target, Viewer, denied, policies};
 use crate::kv::KvRead;
 use crate::rows::folder_grants::FolderGrants;
 use crate::rows::{self, RowError, Tail};
@@ -61,6 +63,29 @@ pub(super) fn granted_to(
 ) -> Result<Actions, RowError> {
     let held = rows::scan::<FolderGrants>(kv, &(bucket, subject), None, MAX_FOLDER_GRANTS)?;
     Ok(union(held.into_iter().map(|(_, row)| row)))
+}
+
+/// The folders of a bucket that an Allow for the viewer names by `s3:prefix`, in an IAM policy or in the bucket's. They are only
+/// candidates: `authorize` says whether the viewer may list one.
+pub(crate) fn named_by_policies(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+) -> Result<BTreeSet<String>, RowError> {
+    let rules = Rules::of(kv, bucket)?;
+    let of_bucket = rules.iter().flat_map(|rules| &rules.0.policy).flat_map(|policy| &policy.statements);
+    // What is open to everybody is not shared with the viewer.
+    let of_bucket =
+        of_bucket.filter(|one| one.principals.iter().any(|id| id.as_ref() == viewer.id().as_bytes()));
+    let of_user = viewer.iam_statements(Target::of(bucket), S3Action::ListBucket);
+    let allows = of_user.into_iter().map(|(_, _, one)| one).chain(of_bucket).filter(|one| !one.denies);
+    let conditions = allows.flat_map(|one| &one.conditions).filter(|condition| condition.fact == "s3:prefix");
+    let folders = conditions.flat_map(|condition| &condition.values).filter_map(|value| {
+        let pattern = policies::substituted(value, |name| policies::variable(viewer, name))?;
+        let name = pattern.split('*').next()?.trim_end_matches('/');
+        (!name.is_empty()).then(|| format!("{name}/"))
+    });
+    Ok(folders.collect())
 }
 
 fn union(grants: impl IntoIterator<Item = v1::PermissionRow>) -> Actions {

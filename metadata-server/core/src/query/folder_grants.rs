@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 
 use dfs_proto::v1;
-use dfs_types::limits::MAX_FOLDER_GRANTS;
+use dfs_types::limits::{MAX_FOLDER_GRANTS, MAX_LIST_ROWS_EXAMINED};
 use dfs_types::{BucketId, DfsError, PrincipalId};
 
 use crate::authz::lookup::{bucket_for, bucket_for_key};
@@ -54,8 +54,8 @@ pub struct SharedFolder {
     pub prefix: String,
 }
 
-/// A page of the folders in buckets of others that are shared with the viewer, by path and behind the path `after`. Also whether
-/// more follow.
+/// A page of the folders in buckets of others that grants or policies share with the viewer, by path and behind the path `after`.
+/// Also whether more follow.
 pub fn shared_folders(
     kv: &dyn KvRead,
     viewer: &Viewer,
@@ -75,11 +75,17 @@ pub fn shared_folders(
             }
         }
     }
+    for SharedFolder { path, bucket, prefix } in opened_by_policies(kv, viewer)? {
+        if path.as_str() > after {
+            let id = BucketId::from_slice(&bucket.bucket_id)?;
+            buckets.insert(id, bucket);
+            held.insert(path, (id, prefix));
+        }
+    }
     let mut page = Vec::new();
     for (path, (id, prefix)) in held {
         let bucket = &buckets[&id];
-        let lists = AccessRequest::Target(Target::file(bucket, &prefix), S3Action::ListBucket);
-        if authorize(kv, viewer, lists)?.is_allowed() {
+        if may_list(kv, viewer, bucket, &prefix)? {
             if page.len() == SHARED_FOLDERS_PER_PAGE {
                 return Ok((page, true));
             }
@@ -87,4 +93,33 @@ pub fn shared_folders(
         }
     }
     Ok((page, false))
+}
+
+/// The folders that a policy lets the viewer list, and to which no listing of the folder above leads.
+fn opened_by_policies(kv: &dyn KvRead, viewer: &Viewer) -> Result<Vec<SharedFolder>, DfsError> {
+    let (mut found, mut left) = (Vec::new(), MAX_FOLDER_GRANTS);
+    for (_, bucket) in rows::scan::<Buckets>(kv, &(), None, MAX_LIST_ROWS_EXAMINED as usize)? {
+        if left == 0 || viewer.acts_as(&bucket.owner) || !viewer.has_rules_in(&bucket) {
+            continue;
+        }
+        for prefix in folders::named_by_policies(kv, viewer, &bucket)?.into_iter().take(left) {
+            left -= 1;
+            let above = prefix.trim_end_matches('/').rfind('/').map_or("", |slash| &prefix[..=slash]);
+            if may_list(kv, viewer, &bucket, &prefix)? && !may_list(kv, viewer, &bucket, above)? {
+                let path = format!("/{}/{prefix}", bucket.name);
+                found.push(SharedFolder { path, bucket: bucket.clone(), prefix });
+            }
+        }
+    }
+    Ok(found)
+}
+
+fn may_list(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    bucket: &v1::BucketRow,
+    prefix: &str,
+) -> Result<bool, DfsError> {
+    let lists = AccessRequest::Target(Target::file(bucket, prefix), S3Action::ListBucket);
+    Ok(authorize(kv, viewer, lists)?.is_allowed())
 }
