@@ -1,9 +1,13 @@
 //! IAM policies of users and groups, and managed users. `authz/iam.rs` of metadata-core says what they mean.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketId, BucketName, DfsError, ErrorCode};
 use metadata_core::apply::{RELEASE_0_12, require_level};
+use metadata_core::authz::Viewer;
+use metadata_core::authz::policies::fits;
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 
@@ -13,6 +17,7 @@ use crate::pipeline::session::Session;
 
 const POLICIES_PER_PAGE: usize = 50;
 const MAX_NAMED_HOLDERS: usize = 1000;
+const MAX_UNREACHED: usize = 20;
 
 /// Without the document.
 fn summary(kv: &dyn KvRead, row: &v1::IamPolicyRow, position: u64) -> Result<v1::IamPolicyInfo, DfsError> {
@@ -36,12 +41,36 @@ fn summary(kv: &dyn KvRead, row: &v1::IamPolicyRow, position: u64) -> Result<v1:
     })
 }
 
-fn info(kv: &dyn KvRead, name: &str, position: u64) -> Result<v1::IamPolicyInfo, DfsError> {
+/// A warning for each bucket name or pattern in an Allow that matches only buckets of other users than the policy's owner.
+fn unreached(kv: &dyn KvRead, viewer: &Viewer, row: &v1::IamPolicyRow) -> Result<Vec<String>, DfsError> {
+    let allows = row.content.iter().flat_map(|content| &content.statements).filter(|one| !one.denies);
+    let resources = allows.flat_map(|one| &one.resources);
+    let patterns: BTreeSet<&str> = resources.filter_map(|resource| resource.split('/').next()).collect();
+    let buckets = query::buckets_page(kv, viewer, None, usize::MAX)?.buckets;
+    let (own, others): (Vec<_>, Vec<_>) = buckets.iter().partition(|bucket| bucket.owner == row.owner);
+    let idle = patterns.into_iter().filter(|pattern| !own.iter().any(|bucket| fits(pattern, &bucket.name)));
+    let missed = idle.filter_map(|pattern| others.iter().find(|bucket| fits(pattern, &bucket.name)));
+    let owner = name_of(kv, &row.owner)?;
+    let mut warnings = Vec::new();
+    for bucket in missed.take(MAX_UNREACHED) {
+        let other = name_of(kv, &bucket.owner)?;
+        warnings.push(format!(
+            "the policy allows nothing in bucket {:?}, which belongs to {other}: it reaches only the buckets of its owner \
+             {owner}. Make {other} its owner, or write another policy for that bucket",
+            bucket.name
+        ));
+    }
+    warnings.dedup();
+    Ok(warnings)
+}
+
+fn info(kv: &dyn KvRead, viewer: &Viewer, name: &str, position: u64) -> Result<v1::IamPolicyInfo, DfsError> {
     let row = query::find_iam_policy(kv, name)?;
     let mut info = summary(kv, &row, position)?;
     info.document = document_text(row.content.as_ref());
     info.warnings =
         iam_document::read(&info.document).map_or_else(|error| vec![error.message], |read| read.warnings);
+    info.warnings.extend(unreached(kv, viewer, &row)?);
     if let (Some(only), Some(reach)) = (&mut info.only, &row.reach) {
         for id in reach.bucket_ids.chunks(16) {
             only.buckets
@@ -89,7 +118,7 @@ impl Session {
         });
         drop(view);
         let result = self.propose(&request.mutation, kind).await?;
-        info(&self.local()?, &request.name, result.position)
+        info(&self.local()?, self.viewer()?, &request.name, result.position)
     }
 
     pub(crate) async fn get_iam_policy(
@@ -97,7 +126,7 @@ impl Session {
         request: v1::GetIamPolicyRequest,
     ) -> Result<v1::IamPolicyInfo, DfsError> {
         let view = self.view().await?;
-        info(&view, &request.name, view.position().0)
+        info(&view, self.viewer()?, &request.name, view.position().0)
     }
 
     pub(crate) async fn list_iam_policies(
