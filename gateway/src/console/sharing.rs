@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::v1::{FileInfo, LinkDetails, ListPublicationsRequest, PublicationInfo, UploadLimits};
 use dfs_client::{Client, DfsError, ErrorCode, FileRef, LinkOptions, Listing, Result};
@@ -86,7 +88,11 @@ pub async fn new_link(client: &Client, form: LinkForm) -> Result<Value> {
     let options =
         LinkOptions { lifetime_ms, password: password.into(), max_uses, upload, allow_shared, details };
     let link = client.create_link(&path, &options).await?;
-    Ok(json!({ "urlPath": link.url_path.as_str(), "expiresUnixMs": link.info.expires_unix_ms }))
+    Ok(json!({
+        "linkId": STANDARD.encode(&link.info.link_id),
+        "urlPath": link.url_path.as_str(),
+        "expiresUnixMs": link.info.expires_unix_ms,
+    }))
 }
 
 pub async fn end_folder_links(client: &Client, PathForm { path }: PathForm) -> Result<Value> {
