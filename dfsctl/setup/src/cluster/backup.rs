@@ -19,6 +19,7 @@ use dfs_transfer::backup::{
     Backup, BackupFolder, BackupOptions, BackupReport, Repository, back_up, fetch_state, is_s3_url,
 };
 use dfs_types::ids::from_hex;
+use dfs_types::{Clock as _, SystemClock};
 use serde_json::json;
 use server_kit::PinnedDir;
 
@@ -69,7 +70,8 @@ enum BackupCommand {
 
 #[derive(clap::Args, Default, Debug)]
 struct BackupJobArgs {
-    /// Read what earlier backups have written too, and copy again what is damaged or cannot be read
+    /// Read back all that earlier backups have written, and copy again what is damaged [default: of a folder all, at least daily;
+    /// with --content a part, so that a month covers all]
     #[arg(long)]
     verify: bool,
     /// Also back up the chunks. The S3 server sees neither content nor names
@@ -89,6 +91,17 @@ struct BackupJobArgs {
     mount_point: Option<PathBuf>,
     #[command(flatten)]
     s3: S3Flags,
+}
+
+impl BackupJobArgs {
+    /// Each run builds on the files of earlier ones, so one that has rotted would spoil all later backups. Frequent runs verify
+    /// once a day. `dfsctl serve` chooses that run itself, so that a stop does not wait for it.
+    fn verifies_folder(&self, last: Option<&Backup>) -> bool {
+        let today = format::time(SystemClock::new().unix_millis());
+        let is_first_today = last.is_none_or(|last| last.taken.split('T').next() != today.split('T').next());
+        let is_due = is_first_today || self.every.is_none_or(|period_ms| period_ms >= schedule::DAY_MS);
+        self.verify || (is_due && self.name.as_deref() != Some("serve"))
+    }
 }
 
 struct CompleteBackup {
@@ -193,7 +206,7 @@ async fn update_folder(
         Some(last) => format!("interrupted; the backup of {} is as it was", last.taken),
         None => "interrupted; there is no backup yet".to_owned(),
     });
-    let have = folder.have(args.verify)?;
+    let have = folder.have(args.verifies_folder(last.as_ref()))?;
     let (backup, fetched) =
         fetch_state(client, &mut folder, target, last.as_ref(), &have, &context.output).await?;
     folder.finish(&backup)?;
@@ -210,7 +223,7 @@ async fn back_up_content(
     context.set_interrupt_message(
         "interrupted; earlier backups are whole, and the same command sends only what is still missing",
     );
-    let options = BackupOptions { verify: args.verify, keep_last: args.keep_last };
+    let options = BackupOptions { verify: args.verify, period_ms: args.every, keep_last: args.keep_last };
     let done = back_up(client, repository, options, &context.output).await?;
     let (state, pruned, target) = (&done.state, &done.pruned, repository.url());
     let mut value = json!({

@@ -16,6 +16,7 @@ mod repository;
 mod restore;
 mod restore_nodes;
 mod run;
+mod scrub;
 mod snapshot;
 mod state;
 mod state_source;

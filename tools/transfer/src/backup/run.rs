@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::future::ready;
 
 use dfs_client::{Client, ErrorCode};
-use dfs_types::ChunkKey;
+use dfs_types::{ChunkKey, Clock as _, SystemClock};
 use futures::TryStreamExt as _;
 
 use super::chunk_list;
@@ -17,6 +17,7 @@ use super::losses::Losses;
 use super::manifest::Backup;
 use super::prune::{PruneReport, prune};
 use super::repository::{ObjectName, Repository};
+use super::scrub::ScrubRange;
 use super::snapshot::{BackupKey, FORMAT, MAX_UNREADABLE_SNAPSHOTS, Snapshot, SnapshotName};
 use super::state::MetadataWriter;
 use super::transfer::{ChunkOutcome, TransferTotals, transfer};
@@ -31,8 +32,10 @@ const FETCH_TRIES: u32 = 5;
 
 #[derive(Clone, Copy, Default)]
 pub struct BackupOptions {
-    /// Read what the repository has already, and send again what is damaged.
+    /// Read back all that the repository has already, and not only this run's part.
     pub verify: bool,
+    /// Of its schedule.
+    pub period_ms: Option<u64>,
     /// Prune all but so many complete snapshots.
     pub keep_last: Option<u16>,
 }
@@ -92,8 +95,10 @@ impl BackupRun<'_> {
         let Self { repository, key, lease, .. } = *self;
         let before = self.history().await?;
         before.unreadable.iter().for_each(|error| self.reporter.warning(&error.message));
-        let (mut snapshot, fetched) = self.send_metadata(before.last.as_ref()).await?;
-        let (mut sent, suspects) = self.send_chunks(&snapshot, &before.last.unwrap_or_default()).await?;
+        let scrub = self.scrub_after(before.last.as_ref());
+        let (mut snapshot, fetched) = self.send_metadata(before.last.as_ref(), scrub).await?;
+        let (mut sent, suspects) =
+            self.send_chunks(&snapshot, &before.last.unwrap_or_default(), scrub).await?;
         // The lease does not keep out another cluster.
         let now = self.history().await?;
         if let Some(last) = now.last.filter(|last| !snapshot.state.may_replace(&last.state)) {
@@ -102,6 +107,7 @@ impl BackupRun<'_> {
         let name = snapshot.name();
         snapshot.missing_chunks = sent.losses.missing_chunks;
         snapshot.suspect_chunks = suspects;
+        snapshot.scrubbed_to = scrub.end();
         snapshot.previous =
             now.newest.max(before.newest).filter(|last| *last != name).map(|last| last.name());
         lease.renew().await?;
@@ -126,6 +132,15 @@ impl BackupRun<'_> {
             unreadable_snapshots: before.unreadable,
             pruned,
         })
+    }
+
+    fn scrub_after(&self, last: Option<&Snapshot>) -> ScrubRange {
+        let taken_ms = last.and_then(|last| s3_protocol::dates::read_iso(&last.state.taken));
+        let since_ms =
+            taken_ms.map_or(0, |taken_ms| SystemClock::new().unix_millis().saturating_sub(taken_ms));
+        let range =
+            ScrubRange::next(last.map_or(0, |last| last.scrubbed_to), self.options.period_ms, since_ms);
+        if self.options.verify { range.widened() } else { range }
     }
 
     /// It counts only if a restore would find it and could read it.
@@ -169,8 +184,12 @@ impl BackupRun<'_> {
     }
 
     /// Sends the state and the list of its chunks. Also returns how many bytes of the state were new.
-    async fn send_metadata(&self, last: Option<&Snapshot>) -> Result<(Snapshot, u64), CliError> {
-        let mut writer = MetadataWriter::open(self.repository, self.key, self.options.verify).await?;
+    async fn send_metadata(
+        &self,
+        last: Option<&Snapshot>,
+        scrub: ScrubRange,
+    ) -> Result<(Snapshot, u64), CliError> {
+        let mut writer = MetadataWriter::open(self.repository, self.key, scrub).await?;
         if let Some(last) = last.filter(|last| last.key_id == self.key.id) {
             writer.reuse(&last.pieces).await?;
         }
@@ -198,9 +217,10 @@ impl BackupRun<'_> {
         &self,
         snapshot: &Snapshot,
         last: &Snapshot,
+        scrub: ScrubRange,
     ) -> Result<(TransferTotals, Vec<String>), CliError> {
         let repository = self.repository;
-        let verify_all = self.options.verify || last.suspect_chunks.len() >= MAX_SUSPECTS;
+        let scrub = if last.suspect_chunks.len() >= MAX_SUSPECTS { scrub.widened() } else { scrub };
         let suspects: BTreeSet<ChunkKey> =
             last.suspect_chunks.iter().filter_map(|name| <ChunkKey as ObjectName>::parse(name)).collect();
         let jobs = merge_join(chunk_list::read(repository, &snapshot.chunk_list), repository.list())
@@ -209,7 +229,7 @@ impl BackupRun<'_> {
             });
         let (streak, still_suspect) = (FaultStreak::beyond(last.missing_chunks), RefCell::new(Vec::new()));
         let send = async |(key, is_listed): (ChunkKey, bool)| -> Result<ChunkOutcome, CliError> {
-            if is_listed && !verify_all && !suspects.contains(&key) {
+            if is_listed && !scrub.covers(&key.chunk.0) && !suspects.contains(&key) {
                 return Ok(ChunkOutcome::Present);
             }
             let outcome = self.send_chunk(key, is_listed, &streak).await?;

@@ -40,6 +40,9 @@ pub(super) struct Snapshot {
     /// The name of the snapshot that was the newest before. With it, pruning notices a listing that hides one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) previous: Option<String>,
+    /// Where the next run goes on reading objects back (`scrub.rs`).
+    #[serde(default)]
+    pub(super) scrubbed_to: u32,
 }
 
 /// A part of a file of the state, sealed like a chunk.

@@ -12,6 +12,7 @@ use futures::TryStreamExt as _;
 
 use super::fetch::StateSink;
 use super::repository::Repository;
+use super::scrub::ScrubRange;
 use super::snapshot::{BackupKey, Digest, StatePiece};
 use tool_kit::{CliError, blocking};
 
@@ -24,7 +25,7 @@ const SLOW_STORE: Duration = Duration::from_secs(15);
 pub(super) struct MetadataWriter<'a> {
     repository: &'a Repository,
     key: &'a BackupKey,
-    verify: bool,
+    scrub: ScrubRange,
     /// With their sizes.
     present: BTreeMap<Digest, u64>,
     /// The files that the repository has whole, by their hash.
@@ -44,12 +45,12 @@ impl<'a> MetadataWriter<'a> {
     pub async fn open(
         repository: &'a Repository,
         key: &'a BackupKey,
-        verify: bool,
+        scrub: ScrubRange,
     ) -> Result<Self, CliError> {
         Ok(Self {
             repository,
             key,
-            verify,
+            scrub,
             present: repository.list().try_collect().await?,
             files: BTreeMap::new(),
             was_slow: false,
@@ -60,7 +61,10 @@ impl<'a> MetadataWriter<'a> {
     pub async fn reuse(&mut self, files: &BTreeMap<String, Vec<StatePiece>>) -> Result<(), CliError> {
         'files: for (hash, pieces) in files {
             for piece in pieces {
-                if !self.has(piece.id, sealed_length(piece.length.into()), self.verify).await? {
+                if !self
+                    .has(piece.id, sealed_length(piece.length.into()), self.scrub.covers(&piece.id.0))
+                    .await?
+                {
                     continue 'files;
                 }
             }
@@ -100,7 +104,7 @@ impl<'a> MetadataWriter<'a> {
         });
         let (hash, sealed) = sealing.await?.map_err(DfsError::from)?;
         let piece = StatePiece { id: Digest(sealed.id.0), plain_hash: Digest(hash), length };
-        self.store(piece.id, sealed.bytes, self.verify).await?;
+        self.store(piece.id, sealed.bytes, self.scrub.covers(&piece.id.0)).await?;
         Ok(piece)
     }
 }

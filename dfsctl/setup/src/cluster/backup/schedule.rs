@@ -24,7 +24,7 @@ use crate::{CliError, Context, Exit, Output, format};
 pub(crate) const DEFAULT_FOLDER: &str = "/var/backups/dfs";
 /// The schedule of a cluster of one machine with two disks.
 const SECOND_DISK: &str = "second-disk";
-const DAY_MS: u64 = 86_400_000;
+pub(super) const DAY_MS: u64 = 86_400_000;
 
 const ADD_EXAMPLES: &str = "\
 Examples:
@@ -281,8 +281,7 @@ fn no_schedule(name: &str) -> CliError {
 async fn run_now(name: &str, context: &Context) -> Result<(), CliError> {
     let schedule = LocalSchedule::read(name)?.ok_or_else(|| no_schedule(name))?;
     let args = BackupJobArgs {
-        // Each run builds on the files of earlier ones, so one that has rotted would spoil all later backups.
-        verify: !schedule.content && schedule.period_ms >= DAY_MS,
+        verify: false,
         content: schedule.content,
         keep_last: schedule.keep_last,
         every: Some(schedule.period_ms),
