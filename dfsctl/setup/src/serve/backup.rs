@@ -28,8 +28,8 @@ use super::disk::Disk;
 use super::files::make_folder;
 use super::instance::Instance;
 use super::processes::MEMBER_RESERVE_BYTES;
-use crate::format;
 use crate::machine::disk_layout::{BACKUP_PERIOD_MS, MEMBERS, backup_dir};
+use crate::{CliError, format};
 
 const DAILY: Duration = Duration::from_secs(86_400);
 const FREQUENT: Duration = Duration::from_millis(BACKUP_PERIOD_MS);
@@ -142,9 +142,9 @@ impl Instance {
     }
 
     /// So that nothing is lost with a disk that dies while the server is stopped. The caller sets the time limit.
-    pub async fn last_backup(&mut self) {
+    pub async fn last_backup(&mut self) -> Result<(), CliError> {
         let plan = self.backup_plan().filter(|(_, period)| *period != DAILY && self.has_served);
-        let Some((number, period)) = plan else { return };
+        let Some((number, period)) = plan else { return Ok(()) };
         if let Some(BackupRun { mut task, verifies, .. }) = self.backup.take()
             && tokio::time::timeout(VERIFY_AT_STOP, &mut task).await.is_err()
         {
@@ -154,22 +154,27 @@ impl Instance {
             let _ = task.await;
         }
         self.begin_backup(number, period, Instant::now() + DAILY, None);
-        let Some(last) = self.backup.take() else { return };
-        let _ = last.task.await;
-        let mut members = self.manifest.own_members().filter_map(|(number, _)| self.disks.get(&number));
-        if last.has_failed.load(Ordering::Relaxed)
-            && self.manifest.remote_members().next().is_none()
-            && let (Some(disk), None) = (members.next(), members.next())
+        if let Some(last) = self.backup.take()
+            && last.task.await.is_ok()
+            && !last.has_failed.load(Ordering::Relaxed)
         {
-            let since =
-                self.newest_backup(|_| true).map(|(backup, _)| format::printable(&backup.taken).to_string());
-            self.output.warning(format!(
-                "only {} has the metadata{}, and a restore would lose it. {}",
-                disk.path.display(),
-                since.map_or(String::new(), |since| format!(" that was written since {since}")),
-                way_off_failing_disk(&disk.path)
-            ));
+            return Ok(());
         }
+        let error =
+            CliError::failed("the servers have stopped, but the last backup of the metadata has failed");
+        let mut members = self.manifest.own_members().filter_map(|(number, _)| self.disks.get(&number));
+        let (Some(disk), None, None) =
+            (members.next(), members.next(), self.manifest.remote_members().next())
+        else {
+            return Err(error);
+        };
+        let since = self.newest_backup(|_| true).map(|(backup, _)| format::printable(&backup.taken));
+        Err(error.with_hint(format!(
+            "only {} has the metadata{}, and a restore would lose it. {}",
+            disk.path.display(),
+            since.map_or(String::new(), |since| format!(" that was written since {since}")),
+            way_off_failing_disk(&disk.path)
+        )))
     }
 
     /// A first backup is a whole copy, and one that fails half-way keeps the reserve that the chunk server needs for compaction.

@@ -97,11 +97,13 @@ impl Instance {
         for role in [ServerRole::Gateway, ServerRole::Chunk, ServerRole::Metadata] {
             if role == ServerRole::Metadata {
                 let limit = LAST_BACKUP_DEADLINE.saturating_sub(begun.elapsed()).max(LAST_BACKUP_MINIMUM);
-                if timeout(limit, self.last_backup()).await.is_err() {
-                    self.output.warning(
-                        "the last backup of the metadata did not end in time; the one before is whole",
-                    );
-                }
+                let backed_up = timeout(limit, self.last_backup()).await.unwrap_or_else(|_| {
+                    Err(CliError::failed(
+                        "the servers have stopped, but the last backup of the metadata did not end in time",
+                    )
+                    .with_hint("the backup before it is whole, and the next start renews it"))
+                });
+                outcome = outcome.and(backed_up);
             }
             let ending = self.processes.extract_if(.., |_, process| process.role == role);
             let ended = join_all(ending.map(|(_, process)| process.supervised.stop())).await;
