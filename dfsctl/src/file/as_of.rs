@@ -14,13 +14,13 @@ use super::renames_since::NameHistory;
 use crate::CliError;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Extent {
+pub(crate) enum Extent {
     File,
     Tree,
 }
 
 /// A version to copy.
-pub(super) struct SourceVersion {
+pub(crate) struct SourceVersion {
     /// Its key at that moment, relative to the folder.
     pub name: String,
     /// Where the file is now.
@@ -29,7 +29,7 @@ pub(super) struct SourceVersion {
 }
 
 #[derive(Default)]
-pub(super) struct SourceFiles {
+pub(crate) struct SourceFiles {
     pub versions: Vec<SourceVersion>,
     /// Names that had a file, or may have had one, whose version cannot be copied.
     pub failed: Vec<Failure>,

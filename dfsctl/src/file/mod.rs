@@ -1,7 +1,7 @@
 //! Commands on files, one file of code for each, and what they share: addresses, many files at once, and what is said
 //! about a file that is not found or a command that was interrupted.
 
-mod as_of;
+pub(crate) mod as_of;
 pub(crate) mod batch;
 pub(crate) mod cat;
 pub(crate) mod cp;

@@ -31,6 +31,9 @@ Examples:
 /// ETag. Missing buckets are created. Files that were written at the destination are never deleted. If the source was
 /// restored, rolled back or emptied, the mirror stops and says why. `dfsctl fail-back` is the way back.
 ///
+/// Copies are replaced or deleted only if the destination keeps their old versions for 30 days, as a bucket that the mirror
+/// creates does.
+///
 /// An S3 server gets the files in plaintext, so a new mirror needs --allow-plaintext, and there is no fail-back from it.
 #[derive(clap::Args, Debug)]
 #[command(after_help = EXAMPLES)]
@@ -54,9 +57,16 @@ pub(crate) struct MirrorArgs {
     /// Begin a mirror to an S3 server, although whoever runs it can read the files
     #[arg(long)]
     allow_plaintext: bool,
-    /// Mirror into a bucket of the second cluster that is public, or that publishes its files
+    /// Mirror into a bucket that is public, or that publishes its files
     #[arg(long)]
     allow_shared: bool,
+    /// Replace and delete copies although the destination may not keep them for 30 days, and leave its settings alone.
+    /// Ransomware or a mistake at the source can then destroy both copies of a file
+    #[arg(long)]
+    allow_short_retention: bool,
+    /// Count a copy as complete without the tags that the S3 server refuses
+    #[arg(long)]
+    allow_lost_tags: bool,
     /// For one pass, follow a source that was restored, emptied or made anew. This can destroy the only copy of a file
     #[arg(long, conflicts_with = "follow")]
     force: bool,
@@ -165,6 +175,8 @@ async fn follow(
         overwrite: args.overwrite,
         allow_shared: args.allow_shared,
         allow_plaintext: args.allow_plaintext,
+        allow_short_retention: args.allow_short_retention,
+        allow_lost_tags: args.allow_lost_tags,
         force: args.force,
         dry_run: args.dry_run,
         incremental: args.incremental || args.follow,

@@ -39,6 +39,7 @@ use crate::s3_remote::S3Client;
 pub use all::{ServerImport, ServerReport};
 pub use finish::{FinishOptions, finish_without_source};
 pub use iam::IamExport;
+pub(crate) use iam::{is_for_everyone, statements_of};
 use pass::PassMode;
 pub use report::ImportReport;
 use source::SourceBucket;

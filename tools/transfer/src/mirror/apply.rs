@@ -1,27 +1,32 @@
 //! The second half of a pass: makes the changes that a survey has found. Deletes come last, so that a renamed file is never
 //! missing under both names, and no folder is empty for a moment.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, HashSet};
 
 use dfs_client::ErrorCode;
 use dfs_client::v1::FileInfo;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tokio::sync::OnceCell;
 use tool_kit::{CliError, Exit};
 
 use super::MirrorOptions;
 use super::bookmark::OwnWrites;
 use super::compare::{Change, Comparison};
+use super::delete_guard::content_if_known;
 use super::files::{CONCURRENT_FILES, Transfers};
 use super::hidden::Suspects;
 use super::last_files::{last_files, waits};
-use super::loss_guard::MAX_NOTED_CHANGES;
-use super::losses::digest;
 use super::plan::Action;
+use super::protection::{SHORT_RETENTION, held_back};
 use super::report::{PassReport, SOURCE_DIVERGED, stop};
+use super::s3::{TAGS_REFUSED, may_refuse_tags, tags_refused};
 use super::survey::Survey;
 use super::target::Written;
 use super::tracking::note_failed;
+
+/// Beyond so many files that have not arrived, deletes no longer wait for the others.
+const MAX_UNARRIVED: usize = 100_000;
 
 #[derive(Default)]
 pub(super) struct Applied {
@@ -29,26 +34,7 @@ pub(super) struct Applied {
     /// Under keys that had no copy.
     pub new_copies: u64,
     pub deleted: u64,
-    /// The digests of the paths whose change has failed, or was out of date.
-    pub undone: HashSet<u64>,
     pub writes: OwnWrites,
-}
-
-/// The deletes that are left to a later pass.
-pub(super) enum Waiting {
-    /// By the digests of their paths.
-    Renamed(HashSet<u64>),
-    All,
-}
-
-impl Waiting {
-    fn reason(&self, path: &str) -> Option<CliError> {
-        let until = match self {
-            Self::Renamed(paths) => paths.contains(&digest(path)).then_some("its new name has arrived")?,
-            Self::All => "a later pass has checked that the source is not losing most of its files",
-        };
-        Some(CliError::failed(format!("its delete waits until {until}")))
-    }
 }
 
 pub(super) struct Applier<'a> {
@@ -56,20 +42,26 @@ pub(super) struct Applier<'a> {
     options: &'a MirrorOptions,
     transfers: &'a Transfers,
     applied: RefCell<Applied>,
-    waiting: Waiting,
     suspects: RefCell<Suspects>,
+    /// The size and the content id of each file that has not arrived, and may be the new name of one that is to be deleted.
+    unarrived: RefCell<HashSet<(u64, Vec<u8>)>>,
+    /// Asked before the first copy is replaced or deleted.
+    retention_gap: OnceCell<Option<String>>,
+    /// The copies that stay because of it.
+    held: Cell<u64>,
 }
 
 impl<'a> Applier<'a> {
     pub fn new(comparison: &'a Comparison<'a>, options: &'a MirrorOptions, transfers: &'a Transfers) -> Self {
-        let waiting = Waiting::Renamed(HashSet::new());
         Self {
             comparison,
             options,
             transfers,
             applied: RefCell::default(),
-            waiting,
             suspects: RefCell::default(),
+            unarrived: RefCell::default(),
+            retention_gap: OnceCell::new(),
+            held: Cell::new(0),
         }
     }
 
@@ -94,14 +86,6 @@ impl<'a> Applier<'a> {
         Ok(deletes)
     }
 
-    pub fn applied(&mut self) -> &Applied {
-        self.applied.get_mut()
-    }
-
-    pub fn leave(&mut self, waiting: Waiting) {
-        self.waiting = waiting;
-    }
-
     pub async fn make_deletes(
         self,
         survey: &Survey,
@@ -115,6 +99,9 @@ impl<'a> Applier<'a> {
         }
         // After the deletes, because one of them may have taken the object that was in the way.
         self.fail_hidden(report).await?;
+        if let Some(Some(gap)) = self.retention_gap.get() {
+            report.fail(&self.comparison.folder.folder(), held_back(self.held.get(), gap));
+        }
         Ok(self.applied.into_inner())
     }
 
@@ -147,7 +134,7 @@ impl<'a> Applier<'a> {
     async fn delete_all(&self, mut deletes: Vec<Change>, report: &mut PassReport) -> Result<(), CliError> {
         let Comparison { source, destination, folder, .. } = *self.comparison;
         for change in &mut deletes {
-            change.failure = self.waiting.reason(&change.path);
+            change.failure = self.wait_for_new_name(change).await?;
         }
         if let Some(holder) = destination.cluster().filter(|_| !self.options.dry_run) {
             let due = deletes.iter().filter(|change| change.failure.is_none());
@@ -159,6 +146,18 @@ impl<'a> Applier<'a> {
             }
         }
         self.apply_all(deletes, report).await
+    }
+
+    /// An empty id may be of any content.
+    async fn wait_for_new_name(&self, change: &Change) -> Result<Option<CliError>, CliError> {
+        let Some(copy) =
+            change.copy.as_ref().filter(|_| !self.options.force && !self.unarrived.borrow().is_empty())
+        else {
+            return Ok(None);
+        };
+        let ids = [content_if_known(self.comparison.destination, copy).await?, Vec::new()];
+        let is_renamed = ids.into_iter().any(|id| self.unarrived.borrow().contains(&(copy.size, id)));
+        Ok(is_renamed.then(|| CliError::failed("its delete waits until its new name has arrived")))
     }
 
     async fn apply_all(&self, changes: Vec<Change>, report: &mut PassReport) -> Result<(), CliError> {
@@ -173,12 +172,34 @@ impl<'a> Applier<'a> {
                 destination.find_bucket(&folder.bucket).await?;
                 source.bucket(&folder.bucket).await?;
             }
+            let is_missing = match &outcome {
+                Ok(done) => done.is_none() && change.action == Some(Action::Copy),
+                Err(error) => ![TAGS_REFUSED, SHORT_RETENTION].contains(&error.code),
+            };
+            let is_noted = is_missing && self.options.delete && self.unarrived.borrow().len() < MAX_UNARRIVED;
+            if let Some(file) = change.file.as_ref().filter(|_| is_noted) {
+                let id = content_if_known(source.into(), file).await?;
+                self.unarrived.borrow_mut().insert((file.size, id));
+            }
             Ok::<_, CliError>((change, outcome))
         });
         let mut outcomes = std::pin::pin!(outcomes.buffer_unordered(CONCURRENT_FILES));
         while let Some((change, outcome)) = outcomes.try_next().await? {
             let outcome = match outcome {
                 Err(error) if error.code == SOURCE_DIVERGED => return Err(error),
+                Err(error) if error.code == SHORT_RETENTION => {
+                    self.held.set(self.held.get() + 1);
+                    note_failed(&mut self.applied.borrow_mut().failed, &change.path);
+                    report.add_pending(change.file.as_ref().map(|file| file.updated_unix_ms));
+                    continue;
+                }
+                Err(error) if error.code == TAGS_REFUSED => {
+                    if !self.options.allow_lost_tags {
+                        note_failed(&mut self.applied.borrow_mut().failed, &change.path);
+                        report.fail(&change.path, error);
+                    }
+                    Ok(change.action.filter(|action| *action == Action::Copy))
+                }
                 outcome => outcome,
             };
             self.count(&change, &outcome);
@@ -200,9 +221,6 @@ impl<'a> Applier<'a> {
         let markers = &self.comparison.rules.markers;
         let had_copy = change.copy.as_ref().is_some_and(|copy| markers.copied_version(copy).is_some());
         let mut applied = self.applied.borrow_mut();
-        if outcome.as_ref().ok() != Some(&change.action) && applied.undone.len() < MAX_NOTED_CHANGES {
-            applied.undone.insert(digest(&change.path));
-        }
         match outcome {
             Ok(Some(Action::Copy)) => applied.new_copies += u64::from(!had_copy),
             Ok(Some(Action::Delete)) => applied.deleted += 1,
@@ -217,6 +235,11 @@ impl<'a> Applier<'a> {
         let size = change.file.as_ref().map_or(0, |file| file.size);
         if let Some(message) = self.conflict(change) {
             return Err(stop("conflict", message));
+        }
+        if change.copy.is_some()
+            && matches!(change.action, Some(Action::Copy | Action::StaleSource | Action::Delete))
+        {
+            self.check_retention().await?;
         }
         match (change.action, &change.file, &change.copy) {
             (Some(Action::StaleSource), ..) if self.options.dry_run => return Ok(Some(Action::Copy)),
@@ -268,10 +291,39 @@ impl<'a> Applier<'a> {
         let Comparison { source, destination, rules, .. } = self.comparison;
         let (path, listed) = (change.path.as_str(), change.copy.as_ref());
         let _permit = self.transfers.permit(size).await;
-        let Some(content) = source.open(path, size).await? else { return Ok(None) };
-        self.check_again(listed).await?;
-        self.note(change, destination.send(self.transfers, content, (path, listed), &rules.markers).await?);
-        Ok(Some(Action::Copy))
+        // The file whose tags an S3 server may have refused. It is sent once more, without them.
+        let mut tagged = None;
+        loop {
+            let Some(mut content) = source.open(path, size).await? else { return Ok(None) };
+            let file = content.info.clone();
+            // A relabel sends the same content again, unless the file has changed since.
+            if listed.is_some_and(|copy| rules.markers.copied_version(copy) != Some(file.version)) {
+                self.check_retention().await?;
+            }
+            if tagged.is_some() {
+                content.info.tags.clear();
+                content.info.tags_hidden = true;
+            }
+            self.check_again(listed).await?;
+            match destination.send(self.transfers, content, (path, listed), &rules.markers).await {
+                Err(error) if tagged.is_none() && may_refuse_tags(&file, &error) => tagged = Some(file),
+                written => {
+                    self.note(change, written?);
+                    return tagged.map_or(Ok(Some(Action::Copy)), |file| Err(tags_refused(&file)));
+                }
+            }
+        }
+    }
+
+    async fn check_retention(&self) -> Result<(), CliError> {
+        if self.options.allow_short_retention {
+            return Ok(());
+        }
+        let Comparison { destination, folder, .. } = *self.comparison;
+        match self.retention_gap.get_or_try_init(|| destination.retention_gap(folder)).await? {
+            Some(gap) => Err(held_back(1, gap)),
+            None => Ok(()),
+        }
     }
 
     fn note(&self, change: &Change, (kind, version): Written) {

@@ -1,5 +1,5 @@
 //! What a mirror notes about a folder on its own machine. It is evidence that the clusters do not keep for long. Without it a mirror
-//! makes a full pass and counts its losses anew, and a fail-back reports more conflicts.
+//! makes a full pass, and a fail-back reports more conflicts.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -12,7 +12,6 @@ use tool_kit::address::Address;
 use tool_kit::safe_write::Root;
 
 use super::files::changed_at;
-use super::losses::Losses;
 use super::target::Target;
 use super::tracking::Tracking;
 
@@ -26,11 +25,9 @@ pub(super) struct Checkpoint {
     pub accepts_earlier_copies: bool,
     pub verified: Option<Verified>,
     pub synced: Option<Synced>,
-    /// Release 0.10 writes neither of these two.
+    /// Release 0.10 does not write it.
     #[serde(default)]
     pub tracking: Option<Tracking>,
-    #[serde(default)]
-    pub losses: Losses,
 }
 
 /// At this position of the source, the destination had no copy of a version that the source had lost. So a recovery before it
@@ -158,6 +155,8 @@ mod tests {
         let text = r#"{"format":1,"source_bucket":"01","accepts_earlier_copies":true,"verified":{"position":9,"unproven":[7]},
             "synced":{"source_position":9,"newest_unix_ms":5,"destination_bucket":"02","destination_position":8,"own_files":0}}"#;
         let stored: Checkpoint = serde_json::from_str(text).unwrap();
+        let with_losses = text.replacen('{', r#"{"losses":{"censuses":[{"number":1}],"stopped_ms":5},"#, 1);
+        assert_eq!(serde_json::from_str::<Checkpoint>(&with_losses).unwrap(), stored);
         assert_eq!((stored.synced.unwrap().destination_position, stored.tracking), (8, None));
     }
 }

@@ -148,8 +148,9 @@ impl Comparison<'_> {
         let failure = file.as_ref().and_then(|file| self.source.ensure_labels_shown(file).err());
         if let (None | Some(Action::Relabel), Some(file), Some(copy), None) = (action, &file, &copy, &failure)
         {
-            // A fail-back trusts the markers of all copies that a clean pass has seen, so a newer one is compared.
-            let is_same = if self.synced.is_some_and(|synced| copy.version > synced.destination_position) {
+            // A fail-back trusts the markers of all copies that a clean pass has seen, so any other one is compared.
+            let is_unseen = self.synced.is_none_or(|synced| copy.version > synced.destination_position);
+            let is_same = if is_unseen && self.destination.cluster().is_some() {
                 self.destination.is_unedited_copy((self.source, file), copy).await
             } else {
                 is_copy_of((self.source, file), (self.destination, copy)).await

@@ -1,4 +1,4 @@
-//! Keeps a cluster that was emptied from emptying the other one in one pass. `losses` adds up the passes of a mirror.
+//! Keeps a cluster that was emptied from emptying the other one in one pass.
 
 use std::collections::HashMap;
 
@@ -11,14 +11,9 @@ use super::target::Target;
 
 const MIN_DELETES: u64 = 3;
 
-/// Over half, and at least three.
-pub(super) fn is_most(lost: u64, all: u64) -> bool {
-    lost >= MIN_DELETES && lost * 2 > all
-}
-
-/// Whether `lost` of `all` files are too many: most of them, or all with nothing `added`.
+/// Whether `lost` of `all` files are too many: over half and at least three, or all with nothing `added`.
 pub(super) fn is_mass_delete(lost: u64, all: u64, added: u64) -> bool {
-    lost > 0 && (lost >= all + added || is_most(lost, all))
+    lost > 0 && (lost >= all + added || (lost >= MIN_DELETES && lost * 2 > all))
 }
 
 /// Whether so many copies are to go that an estimate of `copies` is not enough.

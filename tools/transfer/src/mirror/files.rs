@@ -5,7 +5,7 @@ use std::future::ready;
 
 use dfs_client::v1::{self, FileInfo};
 use dfs_client::{
-    BucketOptions, Client, DfsError, ErrorCode, Listing, Progress, PutOptions, ReadRange, ReadStream, Source,
+    Client, DfsError, ErrorCode, FileRef, Listing, Progress, PutOptions, ReadRange, ReadStream, Source,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::Semaphore;
@@ -16,6 +16,7 @@ use tool_kit::batch::{LARGE_BYTES, share_memory};
 use tool_kit::merge_join::{SortedStream, merge_join};
 
 use super::marker::metadata_with;
+use super::protection::options_like;
 use super::target::Target;
 
 pub(super) const CONCURRENT_FILES: usize = 16;
@@ -50,10 +51,10 @@ impl Side<'_> {
     }
 
     pub async fn create_bucket_like(&self, other: &v1::Bucket) -> Result<v1::Bucket, CliError> {
-        let versioning =
-            Some(other.versioning()).filter(|state| *state == v1::Versioning::On).unwrap_or_default();
-        let options = BucketOptions { keep_ms: Some(other.keep_ms), versioning, ..BucketOptions::default() };
-        self.client.create_bucket(&other.name, options).await.map_err(|error| self.error(error))?;
+        self.client
+            .create_bucket(&other.name, options_like(other))
+            .await
+            .map_err(|error| self.error(error))?;
         self.bucket(&other.name).await
     }
 
@@ -66,7 +67,7 @@ impl Side<'_> {
 
     /// Unlike a listing, this has the content hash.
     pub async fn stat(&self, file: &FileInfo) -> Result<FileInfo, CliError> {
-        let version = dfs_client::FileRef::from(&file.path).at_version(file.version);
+        let version = FileRef::from(&file.path).at_version(file.version);
         self.client.stat(version).await.map_err(|error| self.error(error))
     }
 
@@ -92,8 +93,8 @@ impl Side<'_> {
     }
 
     /// None if the file has gone.
-    pub async fn open(&self, path: &str, size: u64) -> Result<Option<ReadStream>, CliError> {
-        match share_memory(self.client, size).open_read(path, ReadRange::default()).await {
+    pub async fn open(&self, file: impl Into<FileRef>, size: u64) -> Result<Option<ReadStream>, CliError> {
+        match share_memory(self.client, size).open_read(file, ReadRange::default()).await {
             Err(error) if error.code == ErrorCode::NotFound => Ok(None),
             Err(error) => Err(self.error(error)),
             Ok(content) => self.ensure_labels_shown(&content.info).map(|()| Some(content)),
@@ -120,7 +121,7 @@ impl Side<'_> {
         if !known.is_empty() {
             return Ok(known.to_vec());
         }
-        let version = dfs_client::FileRef::from(&file.path).at_version(file.version);
+        let version = FileRef::from(&file.path).at_version(file.version);
         let content = share_memory(self.client, file.size).open_read(version, ReadRange::default()).await;
         let mut content = std::pin::pin!(content.map_err(|error| self.error(error))?);
         let mut hasher = blake3::Hasher::new();

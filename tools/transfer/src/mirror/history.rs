@@ -179,43 +179,6 @@ impl History<'_> {
         }
     }
 
-    /// Deletes minus puts behind a cursor, and the next cursor.
-    pub async fn net_deletes(&self, mut after: u64) -> Result<(u64, u64), CliError> {
-        let (mut deletes, mut puts) = (0_u64, 0_u64);
-        while let FeedRead::Page(page) = self.read(&self.folder.prefix(), after, 0).await? {
-            let count = |kind| page.changes.iter().filter(|change| change.kind() == kind).count() as u64;
-            deletes += count(FileChangeKind::Delete);
-            puts += count(FileChangeKind::Put);
-            after = page.cursor;
-            if !page.more {
-                break;
-            }
-        }
-        Ok((deletes.saturating_sub(puts), after))
-    }
-
-    /// Gives `take` each change behind this cursor and this time, with its path. Returns the next cursor, or None without a feed.
-    pub async fn read_since(
-        &self,
-        after: Option<u64>,
-        unix_ms: u64,
-        take: &mut dyn FnMut(String, &v1::FileChange),
-    ) -> Result<Option<u64>, CliError> {
-        let bucket = &self.folder.bucket;
-        let mut watcher = self.side.client.watch(bucket, &self.folder.prefix(), after).since(unix_ms);
-        loop {
-            let page = match watcher.read().await {
-                Ok(page) => page,
-                Err(error) if refusal(&error).is_some() => return Ok(None),
-                Err(error) => return Err(self.side.error(error)),
-            };
-            page.changes.iter().for_each(|change| take(format!("/{bucket}/{}", change.key), change));
-            if !page.more {
-                return Ok(Some(page.cursor));
-            }
-        }
-    }
-
     /// Its size is bounded by the cluster's budget for feeds.
     pub async fn summary(&self) -> Result<FeedSummary, CliError> {
         if self.probe(0).await? == Some(Refusal::NoFeed) {

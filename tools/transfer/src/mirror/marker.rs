@@ -3,7 +3,7 @@
 //! Versions differ between clusters, and not every file has a content hash. With the source's version in each copy, two
 //! listings tell what is pending, whereas a replayed log would never make up for a missed delete. A copy is replaced or
 //! deleted only if the source's own history shows that version. The checkpoint only adds evidence: losing it causes stops and
-//! conflicts, and restarts the count of losses.
+//! conflicts.
 
 use std::collections::BTreeMap;
 

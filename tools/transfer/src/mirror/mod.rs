@@ -4,10 +4,9 @@
 //! Both are clients of the two sides. They compare what each side has instead of replaying changes, so nothing is missed however
 //! long either was away. The change feeds only tell a mirror which keys to compare (`pass.rs`). One rule protects the data: **a file
 //! is replaced or deleted only if the other side is known to have had it** (`history.rs`). Every change is conditional on the
-//! version that was compared.
+//! version that was compared. What the source has done by mistake, the destination's old versions undo (`protection.rs`).
 
 mod apply;
-mod arrivals;
 mod attributes;
 mod bookmark;
 mod checkpoint;
@@ -21,11 +20,10 @@ mod hidden;
 mod history;
 mod key_changes;
 mod last_files;
-mod loss_guard;
-mod losses;
 mod marker;
 mod pass;
 mod plan;
+mod protection;
 mod report;
 mod s3;
 mod survey;
@@ -36,16 +34,15 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dfs_client::{Client, ErrorCode};
+use dfs_client::{Client, DfsError, ErrorCode};
 use dfs_types::{Clock as _, SystemClock};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use tool_kit::address::Address;
 use tool_kit::{CliError, Reporter};
 
-use self::arrivals::Arrivals;
 use self::checkpoint::CheckpointFile;
-pub use self::fail_back::{FailBack, FailBackConflict, FailBackOptions, FailBackReport};
+pub use self::fail_back::{FailBack, FailBackConflict, FailBackOptions, FailBackReport, PastFile};
 use self::files::{Side, Transfers};
 use self::follow::Alarm;
 use self::pass::Pass;
@@ -62,7 +59,7 @@ pub enum Scope {
 }
 
 impl Scope {
-    async fn folders(&self, client: &Client) -> Result<Vec<Address>, CliError> {
+    pub async fn folders(&self, client: &Client) -> Result<Vec<Address>, CliError> {
         Ok(match self {
             Self::Folders(named) => named.clone(),
             Self::AllBuckets => {
@@ -84,6 +81,10 @@ pub struct MirrorOptions {
     pub allow_shared: bool,
     /// Begins a mirror to an S3 server, whose operator can read the copies.
     pub allow_plaintext: bool,
+    /// Replaces and deletes copies whatever the destination keeps, and leaves the settings of its buckets alone.
+    pub allow_short_retention: bool,
+    /// A copy is complete without the tags that an S3 server has refused.
+    pub allow_lost_tags: bool,
     /// Takes the source as it is, also where that destroys the only copy of a file.
     pub force: bool,
     pub dry_run: bool,
@@ -118,7 +119,6 @@ pub struct Mirror<'a> {
 struct Folder {
     address: Address,
     checkpoint: CheckpointFile,
-    arrivals: Arrivals,
     /// Of the source's feed. None: the last pass has failed as a whole, or the next must be a full one.
     cursor: Option<u64>,
     alarm: Option<Alarm>,
@@ -205,8 +205,7 @@ impl<'a> Mirror<'a> {
             }
             folder.alarm.take_if(|alarm| alarm.has_rung());
             let before = (report.failures, report.stopped);
-            let Folder { address, checkpoint, arrivals, .. } = folder;
-            folder.cursor = match pass.mirror(address, checkpoint, arrivals, report).await {
+            folder.cursor = match pass.mirror(&folder.address, &mut folder.checkpoint, report).await {
                 Ok(cursor) => cursor,
                 Err(error) => {
                     report.fail(&folder.address.folder(), error);
@@ -219,7 +218,7 @@ impl<'a> Mirror<'a> {
         let before = (report.failures, report.stopped);
         if !is_round {
             report.add_standing(self.other_failures);
-        } else if matches!(self.scope, Scope::AllBuckets) && self.options.delete && report.failures == 0 {
+        } else if matches!(self.scope, Scope::AllBuckets) && report.failures == 0 {
             // After a failure the destination may be away, and asking it would only add another.
             self.report_lost_buckets(report).await?;
         }
@@ -235,14 +234,7 @@ impl<'a> Mirror<'a> {
         for address in found {
             let folder = known.remove(&address.path()).unwrap_or_else(|| {
                 let checkpoint = self.checkpoint(&address);
-                Folder {
-                    address,
-                    checkpoint,
-                    arrivals: Arrivals::default(),
-                    cursor: None,
-                    alarm: None,
-                    failures: (0, 0),
-                }
+                Folder { address, checkpoint, cursor: None, alarm: None, failures: (0, 0) }
             });
             self.folders.push(folder);
         }
@@ -302,9 +294,10 @@ impl<'a> Mirror<'a> {
         }
     }
 
-    /// Names the mirrored buckets that the source lacks. Otherwise a source without any bucket would be in sync.
+    /// Names the mirrored buckets that the source lacks, or no longer shows. They would pass for being in sync.
     async fn report_lost_buckets(&self, report: &mut PassReport) -> Result<(), CliError> {
-        for folder in self.destination.buckets().await? {
+        let unknown = |error| files::on("cannot tell whether the source has lost a bucket", error);
+        for folder in self.destination.buckets().await.map_err(unknown)? {
             if self.folders.iter().any(|present| present.address == folder) {
                 continue;
             }
@@ -313,8 +306,8 @@ impl<'a> Mirror<'a> {
                 if !self.options.dry_run {
                     checkpoint.remove();
                 }
-            } else if (checkpoint.exists() || self.folders.is_empty())
-                && self.destination.has_copies(&folder).await?
+            } else if checkpoint.exists()
+                || (self.folders.is_empty() && self.destination.has_copies(&folder).await?)
             {
                 let message = format!(
                     "the source has lost this bucket, or the mirror's key may no longer see it. Its copies stay, and {} brings \
@@ -323,6 +316,11 @@ impl<'a> Mirror<'a> {
                 );
                 report.fail(&folder.folder(), stop(SOURCE_DIVERGED, message));
             }
+        }
+        if self.folders.is_empty() && report.failures == 0 {
+            let message =
+                "the source has no bucket that the mirror's key may see: create one, or give the key access";
+            report.fail("/", DfsError::new(ErrorCode::BucketNotFound, message).into());
         }
         Ok(())
     }

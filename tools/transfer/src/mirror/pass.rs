@@ -12,7 +12,6 @@ use tool_kit::{CliError, Reporter};
 
 use super::MirrorOptions;
 use super::apply::{Applied, Applier};
-use super::arrivals::Arrivals;
 use super::bookmark::{Bookmark, OwnWrites};
 use super::checkpoint::{Checkpoint, CheckpointFile, Synced};
 use super::compare::Comparison;
@@ -20,11 +19,10 @@ use super::delete_guard::is_near_mass_delete;
 use super::failover::Failover;
 use super::files::{Side, Transfers};
 use super::history::MarkCheck;
-use super::loss_guard::LossGuard;
-use super::losses::Losses;
 use super::marker::Markers;
 use super::plan::MirrorRules;
-use super::report::{PassReport, TOO_MANY_DELETES};
+use super::protection::follow_settings;
+use super::report::PassReport;
 use super::survey::Survey;
 use super::target::{Target, TargetBucket};
 use super::tracking::Tracking;
@@ -44,8 +42,6 @@ struct Surveyed {
     survey: Survey,
     /// What the checkpoint becomes, without the outcome of the changes.
     next: Checkpoint,
-    /// None if there are no losses to count.
-    guard: Option<LossGuard>,
     is_full: bool,
     /// The source's feed has more than one survey takes, up to this position.
     more_until: Option<u64>,
@@ -57,18 +53,17 @@ impl Pass<'_> {
         &self,
         folder: &Address,
         file: &mut CheckpointFile,
-        arrivals: &mut Arrivals,
         report: &mut PassReport,
     ) -> Result<Option<u64>, CliError> {
         let MirrorOptions { delete, overwrite, force, dry_run, .. } = *self.options;
         let Self { source, destination, .. } = *self;
         let bucket = source.bucket(&folder.bucket).await?;
         let found = match destination.find_bucket(&folder.bucket).await? {
-            None if !dry_run => Some(destination.create_bucket_like(&bucket).await?),
+            None if !dry_run => Some(destination.create_bucket_like(&bucket, self.reporter).await?),
             found => found,
         };
         let (has_destination, target) = (found.is_some(), found.unwrap_or_default());
-        if target.is_public && !self.options.allow_shared && !dry_run {
+        if !self.options.allow_shared && !dry_run && destination.is_public(&folder.bucket, &target).await? {
             // The way out is part of the message, because a mirror that follows prints no hints.
             return Err(CliError::failed(format!(
                 "nothing was copied, because {} is public at the destination, and the source's policies do not protect the \
@@ -76,11 +71,19 @@ impl Pass<'_> {
                 folder.bucket
             )));
         }
+        // The bucket of a mirrored folder may have other uses.
+        if let Some(standby) = destination.cluster().zip(target.settings.as_ref())
+            && folder.key.is_empty()
+            && !(dry_run || self.options.allow_short_retention)
+            && let Err(error) = follow_settings(&bucket, standby).await
+        {
+            report.fail(&folder.folder(), error);
+        }
         let mut until = u64::MAX;
         loop {
             let stored = file.load(&bucket);
             let (markers, reverse) = (Markers::of(&bucket), target.reverse.clone());
-            let labels_differ = destination.labels_differ();
+            let labels_differ = destination.labels_differ(self.options.allow_lost_tags);
             let mut comparison = Comparison {
                 source,
                 destination,
@@ -94,7 +97,7 @@ impl Pass<'_> {
                 failover: None,
                 force,
             };
-            let surveyed = match self.survey_hinted(&comparison, &target, &stored, arrivals, until).await? {
+            let surveyed = match self.survey_hinted(&comparison, &target, &stored, until).await? {
                 Some(surveyed) => surveyed,
                 None => {
                     report.full_passes += 1;
@@ -102,15 +105,7 @@ impl Pass<'_> {
                         // Whatever has called for this pass still does if it fails or stops.
                         self.save(file, &Checkpoint { tracking: None, ..stored.clone() });
                     }
-                    // The feed may have a gap.
-                    *arrivals = Arrivals::default();
-                    let surveyed = self.survey_listed(&comparison, &target, &stored, arrivals, report).await;
-                    if surveyed.as_ref().is_err_and(|error| error.code == TOO_MANY_DELETES) {
-                        let mut stopped = Checkpoint { tracking: None, ..stored.clone() };
-                        stopped.losses.stop(now_ms());
-                        self.save(file, &stopped);
-                    }
-                    let surveyed = surveyed?;
+                    let surveyed = self.survey_listed(&comparison, &target, &stored, report).await?;
                     comparison.failover = Failover::detect(&comparison, &surveyed.survey).await?;
                     surveyed
                 }
@@ -130,14 +125,16 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         stored: &Checkpoint,
-        arrivals: &mut Arrivals,
         until: u64,
     ) -> Result<Option<Surveyed>, CliError> {
         let MirrorOptions { delete, force, dry_run, incremental, .. } = *self.options;
         let is_allowed = incremental && !force && comparison.has_destination;
         let is_usable = |tracking: &Tracking| is_allowed && tracking.is_usable(&target.id, delete, now_ms());
         let Some(mut tracking) = stored.tracking.clone().filter(is_usable) else { return Ok(None) };
-        if tracking.copies > 0 && self.destination.was_emptied(comparison.folder).await? {
+        let folder = comparison.folder;
+        if (tracking.copies > 0 && self.destination.was_emptied(folder).await?)
+            || (!folder.key.is_empty() && !self.source.has_files(folder).await?)
+        {
             return Ok(None);
         }
         let none = OwnWrites::default();
@@ -163,13 +160,9 @@ impl Pass<'_> {
         {
             return Ok(None);
         }
-        let guard = LossGuard::new(comparison, &mut survey, stored, arrivals, now_ms()).await?;
-        if guard.as_ref().is_some_and(|guard| guard.check(self.destination).is_err()) {
-            return Ok(None);
-        }
         tracking.add(&survey, delete);
         let next = Checkpoint { tracking: Some(tracking), ..stored.clone() };
-        Ok(Some(Surveyed { survey, next, guard, is_full: false, more_until }))
+        Ok(Some(Surveyed { survey, next, is_full: false, more_until }))
     }
 
     async fn survey_listed(
@@ -177,7 +170,6 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         stored: &Checkpoint,
-        arrivals: &mut Arrivals,
         report: &mut PassReport,
     ) -> Result<Surveyed, CliError> {
         let MirrorOptions { delete, force, .. } = *self.options;
@@ -186,24 +178,24 @@ impl Pass<'_> {
             Some(history) => Some(history.now().await?),
             None => None,
         };
-        let mut survey = comparison.survey(comparison.history().now().await?, comparison.listed()).await?;
+        let survey = comparison.survey(comparison.history().now().await?, comparison.listed()).await?;
         let mut next = Checkpoint { tracking: None, ..stored.clone() };
-        next.losses.resume(survey.copies, survey.position);
-        let guard = LossGuard::new(comparison, &mut survey, &next, arrivals, now_ms()).await?;
         if force {
-            (next.accepts_earlier_copies, next.losses) = (true, Losses::default());
-        } else if let Err(error) = comparison
-            .check(&survey, stored.accepts_earlier_copies)
-            .and_then(|()| guard.iter().try_for_each(|guard| guard.check(self.destination)))
-        {
+            next.accepts_earlier_copies = true;
+        } else if let Err(error) = match comparison.check(&survey, stored.accepts_earlier_copies) {
+            Ok(()) => comparison.check_deletes(&survey).await,
+            stopped => stopped,
+        } {
             report.add_pending(survey.oldest_pending_ms);
             return Err(error);
         }
-        if delete {
-            next.losses.go_on();
-        }
-        if survey.is_empty() && self.is_file(folder).await {
-            return Err(nothing_under(folder).with_hint("name a bucket or a folder, not a file"));
+        if survey.is_empty() && !folder.key.is_empty() {
+            let error = nothing_under(folder);
+            let message = format!(
+                "{}: the folder is misspelled or was renamed, or it is a file. Name a folder that has files, or its bucket",
+                error.message
+            );
+            return Err(CliError { message, ..error });
         }
         next.verified = comparison.verify(&survey).await?;
         let listed = Bookmark::of_listing(survey.position, survey.newest_change.0);
@@ -220,7 +212,7 @@ impl Pass<'_> {
             newest_unix_ms: survey.newest_unix_ms,
             has_leftovers: !delete && survey.has_leftovers(),
         });
-        Ok(Surveyed { survey, next, guard, is_full: true, more_until: None })
+        Ok(Surveyed { survey, next, is_full: true, more_until: None })
     }
 
     /// Makes the changes, and then saves the checkpoint.
@@ -229,7 +221,7 @@ impl Pass<'_> {
         comparison: &Comparison<'_>,
         target: &TargetBucket,
         (file, stored): (&mut CheckpointFile, &Checkpoint),
-        Surveyed { mut survey, mut next, guard, is_full, more_until }: Surveyed,
+        Surveyed { mut survey, mut next, is_full, more_until }: Surveyed,
         report: &mut PassReport,
     ) -> Result<Option<u64>, CliError> {
         let skipped = next.tracking.as_ref().map_or(0, |tracking| tracking.pending.len() as u64);
@@ -241,16 +233,16 @@ impl Pass<'_> {
         // What a forced pass gives up is not verified before it is gone.
         if has_changes && !self.options.force {
             unfinished.verified.clone_from(&next.verified);
-            if guard.is_none() {
-                self.save(file, &unfinished);
-            }
+            self.save(file, &unfinished);
         }
-        let applied =
-            self.change(comparison, (&mut *file, unfinished), &mut survey, guard.as_ref(), report).await?;
-        if let Some(guard) = guard {
-            next.losses = guard.after(&applied);
+        let applier = Applier::new(comparison, self.options, self.transfers);
+        let deletes = applier.make_copies(&mut survey, report).await?;
+        if survey.deletes > 0 {
+            // If the pass is killed among its deletes, its count of the copies is too high.
+            self.save(file, &Checkpoint { tracking: None, ..unfinished });
         }
-        let Applied { failed, new_copies, deleted, writes, .. } = applied;
+        let Applied { failed, new_copies, deleted, writes } =
+            applier.make_deletes(&survey, deletes, report).await?;
         let mut is_clean = report.failures == failures && skipped == 0 && !went_back;
         report.failures += if more_until.is_none() { skipped } else { 0 };
         if self.options.dry_run {
@@ -292,38 +284,6 @@ impl Pass<'_> {
         }
         self.save(file, &next);
         Ok(next.tracking.map(|tracking| tracking.source.cursor))
-    }
-
-    /// Before each half it saves `unfinished`, with what the count of losses needs if the pass is killed.
-    async fn change(
-        &self,
-        comparison: &Comparison<'_>,
-        (file, mut unfinished): (&mut CheckpointFile, Checkpoint),
-        survey: &mut Survey,
-        guard: Option<&LossGuard>,
-        report: &mut PassReport,
-    ) -> Result<Applied, CliError> {
-        if let Some(guard) = guard {
-            unfinished.losses = guard.before.clone();
-            self.save(file, &unfinished);
-        }
-        let mut applier = Applier::new(comparison, self.options, self.transfers);
-        let deletes = applier.make_copies(survey, report).await?;
-        if survey.deletes > 0 {
-            if let Some(guard) = guard {
-                let (waiting, losses) = guard.before_deletes(comparison, applier.applied()).await?;
-                applier.leave(waiting);
-                unfinished.losses = losses;
-            }
-            self.save(file, &Checkpoint { tracking: None, ..unfinished });
-        }
-        applier.make_deletes(survey, deletes, report).await
-    }
-
-    /// An empty folder is in sync. A file that was named as a folder is not.
-    async fn is_file(&self, folder: &Address) -> bool {
-        let path = folder.path();
-        !folder.is_directory() && self.source.client.stat(path.as_str()).await.is_ok_and(|file| !file.deleted)
     }
 
     fn save(&self, file: &mut CheckpointFile, checkpoint: &Checkpoint) {

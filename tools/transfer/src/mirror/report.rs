@@ -4,6 +4,7 @@ use dfs_client::v1::FileInfo;
 use serde::Serialize;
 
 use super::plan::Action;
+use super::protection::SHORT_RETENTION;
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, Exit, format};
 
@@ -85,8 +86,8 @@ impl PassReport {
         let is_stop = is_stop(&error);
         self.failures += 1;
         self.stopped += u64::from(is_stop);
-        // A stop always says why. There is at most one for a folder.
-        if self.failed.len() < MAX_FAILURES || is_stop {
+        // These always say why. There is at most one of each for a folder.
+        if self.failed.len() < MAX_FAILURES || is_stop || error.code == SHORT_RETENTION {
             self.failed.push(Failure::new(format!("dfs:/{path}"), error));
         }
     }

@@ -9,11 +9,11 @@ use tool_kit::batch::files;
 
 use super::checkpoint::Verified;
 use super::compare::{Batches, Change, Comparison};
+use super::delete_guard::{count_renamed, is_mass_delete};
 use super::files::changed_at;
-use super::losses::Changes;
 use super::marker::MARKER;
 use super::plan::Action;
-use super::report::{SOURCE_DIVERGED, stop};
+use super::report::{SOURCE_DIVERGED, TOO_MANY_DELETES, stop};
 
 /// With more changes the listings are read a second time.
 const MAX_HELD_CHANGES: usize = 100_000;
@@ -24,8 +24,6 @@ pub(super) struct Survey {
     /// The keys that need something, unless there are more than fit.
     pub changes: Vec<Change>,
     pub overflowed: bool,
-    /// For the count of losses. Empty without `--delete`, and with `--force`.
-    pub noted: Changes,
     /// Of the source, before it was looked at.
     pub position: u64,
     /// The last positions at which one of the files has changed: at the source, and at the destination.
@@ -42,8 +40,6 @@ pub(super) struct Survey {
     /// Those that the last clean pass had left, and that are gone.
     pub lost_copies: u64,
     pub copies: u64,
-    /// The highest version of which there is a copy.
-    pub newest_copied: u64,
     source_files: u64,
     only_copies: Sample,
     /// Files with another bucket's marker; and those of them that are older than the source's bucket.
@@ -98,9 +94,6 @@ impl Comparison<'_> {
     pub async fn survey(&self, position: u64, mut batches: Batches<'_>) -> Result<Survey, CliError> {
         let mut survey = Survey { position, ..Survey::default() };
         while let Some(batch) = batches.try_next().await? {
-            if self.rules.delete && !self.force {
-                self.note_changes(&batch, &mut survey.noted).await?;
-            }
             for change in batch {
                 self.count(&mut survey, &change);
                 if change.action.is_none() && change.failure.is_none() && !change.may_be_hidden {
@@ -144,7 +137,6 @@ impl Comparison<'_> {
         match copied {
             Some(version) => {
                 survey.copies += 1;
-                survey.newest_copied = survey.newest_copied.max(version);
                 if change.file.is_none() && change.action.is_none() && survey.orphans.len() <= MAX_UNPROVEN {
                     survey.orphans.insert(version);
                 }
@@ -180,6 +172,32 @@ impl Comparison<'_> {
             return Err(stop(SOURCE_DIVERGED, message));
         }
         Ok(())
+    }
+
+    /// Fails if this one pass would delete most copies.
+    pub async fn check_deletes(&self, survey: &Survey) -> Result<(), CliError> {
+        let Survey { deletes, copies, added, .. } = *survey;
+        if !is_mass_delete(deletes, copies, added) {
+            return Ok(());
+        }
+        let gone = survey
+            .changes
+            .iter()
+            .filter(|change| change.is_delete())
+            .filter_map(|change| change.copy.as_ref());
+        let new = survey.changes.iter().filter(|change| change.action == Some(Action::Copy));
+        let new = new.filter_map(|change| change.file.as_ref());
+        let lost = deletes
+            - count_renamed((self.destination, gone.collect()), (self.source.into(), new.collect())).await?;
+        if !is_mass_delete(lost, copies, added) {
+            return Ok(());
+        }
+        let message = format!(
+            "the source was emptied or renamed, or has lost most of its files: --delete would take {lost} of the destination's \
+             {copies} copies. The mirror stops. {} brings them back; one pass with --force deletes them",
+            self.destination.ways_back().1
+        );
+        Err(stop(TOO_MANY_DELETES, message))
     }
 
     /// What a survey that has passed the check proves.

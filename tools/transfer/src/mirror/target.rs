@@ -8,7 +8,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
 use tool_kit::merge_join::SortedStream;
 use tool_kit::merge_join::merge_join;
-use tool_kit::{CliError, Exit};
+use tool_kit::{CliError, Exit, Reporter};
 
 use super::files::{FilePair, Side, Transfers, is_unedited_copy, on, pairs};
 use super::marker::{MARKER, Markers};
@@ -37,8 +37,8 @@ pub(super) struct TargetBucket {
     pub id: String,
     /// Those of a mirror in the other direction.
     pub reverse: Markers,
-    /// Anonymous callers can use it, or it publishes what it gets. Only a cluster says so, and only its managers learn the former.
-    pub is_public: bool,
+    /// None at an S3 server.
+    pub settings: Option<v1::Bucket>,
 }
 
 /// A write as the destination's feed shows it: its kind, and the version.
@@ -85,11 +85,28 @@ impl<'a> Target<'a> {
         })
     }
 
-    pub async fn create_bucket_like(self, source: &v1::Bucket) -> Result<TargetBucket, CliError> {
+    pub async fn create_bucket_like(
+        self,
+        source: &v1::Bucket,
+        reporter: &dyn Reporter,
+    ) -> Result<TargetBucket, CliError> {
         Ok(match self {
             Self::Cluster(side) => of_cluster(&side.create_bucket_like(source).await?),
-            Self::S3(s3) => s3.create_bucket_like(source).await.map(|()| TargetBucket::default())?,
+            Self::S3(s3) => {
+                s3.create_bucket_like(source, reporter).await.map(|()| TargetBucket::default())?
+            }
         })
+    }
+
+    /// Whether anonymous callers can use the bucket for the source's bucket `name`, or it publishes what it gets.
+    pub async fn is_public(self, name: &str, found: &TargetBucket) -> Result<bool, CliError> {
+        match self {
+            Self::Cluster(_) => Ok(found.settings.as_ref().is_some_and(|bucket| {
+                bucket.protection.as_ref().map_or(bucket.public, |protection| protection.public)
+                    || bucket.publish() != v1::DagProfile::Unspecified
+            })),
+            Self::S3(s3) => s3.is_public(name).await,
+        }
     }
 
     /// An S3 bucket has no id and no feed, so only this shows that it was made anew.
@@ -177,9 +194,10 @@ impl<'a> Target<'a> {
     }
 
     /// Whether a copy of the right version lacks tags or attributes that were changed in place.
-    pub fn labels_differ(self) -> fn(&FileInfo, &FileInfo) -> bool {
+    pub fn labels_differ(self, allow_lost_tags: bool) -> fn(&FileInfo, &FileInfo) -> bool {
         match self {
             Self::Cluster(_) => attributes::differ_in_place,
+            Self::S3(_) if allow_lost_tags => s3::accepted_labels_differ,
             Self::S3(_) => s3::labels_differ,
         }
     }
@@ -243,6 +261,5 @@ impl<'a> Target<'a> {
 }
 
 fn of_cluster(bucket: &v1::Bucket) -> TargetBucket {
-    let is_public = bucket.public || bucket.publish() != v1::DagProfile::Unspecified;
-    TargetBucket { id: hex(&bucket.bucket_id), reverse: Markers::of(bucket), is_public }
+    TargetBucket { id: hex(&bucket.bucket_id), reverse: Markers::of(bucket), settings: Some(bucket.clone()) }
 }

@@ -17,9 +17,8 @@ mod tests;
 mod unrecorded;
 mod zip;
 
-pub(super) use bucket_policy::{
-    ANONYMOUS_SID, anonymous_statements, is_for_everyone, statements_of, without_compiled,
-};
+pub(super) use bucket_policy::{ANONYMOUS_SID, anonymous_statements, without_compiled};
+pub(crate) use bucket_policy::{is_for_everyone, statements_of};
 pub(super) use directory::{Directory, Imported, Origin, Outcome};
 pub use export::IamExport;
 pub(super) use keys::{CLOSED_TO_NEW_KEYS, PlannedKey};

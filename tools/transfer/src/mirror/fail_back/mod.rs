@@ -3,6 +3,7 @@
 //! Each file that is sent gets the site's marker at the standby. So an interrupted fail-back can be repeated, and the next pass of
 //! the mirror finds its own copies. Deletes come last, and only if everything else has arrived.
 
+mod as_of;
 mod merge;
 mod report;
 mod steps;
@@ -11,12 +12,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::path::PathBuf;
 
 use dfs_client::Client;
-use dfs_client::v1::FileInfo;
+use dfs_client::v1::{self, FileInfo};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tool_kit::address::Address;
 use tool_kit::not_found::nothing_under;
 use tool_kit::{CliError, Exit, Reporter, format};
 
+pub use self::as_of::PastFile;
 use self::merge::{Merge, Step};
 pub use self::report::{FailBackConflict, FailBackReport};
 use self::steps::Steps;
@@ -79,19 +81,29 @@ impl FailBack<'_> {
         report
     }
 
+    fn sides(&self) -> (Side<'_>, Side<'_>) {
+        (Side { client: self.site, name: "site" }, Side { client: self.standby, name: "standby" })
+    }
+
+    /// The site's and the standby's. The site's is created if it is missing, except in a dry run.
+    async fn buckets(&self, folder: &Address) -> Result<(Option<v1::Bucket>, v1::Bucket), CliError> {
+        let (site, standby) = self.sides();
+        let standby_bucket = standby.bucket(&folder.bucket).await?;
+        let site_bucket = match site.find_bucket(&folder.bucket).await? {
+            None if !self.options.dry_run => Some(site.create_bucket_like(&standby_bucket).await?),
+            found => found,
+        };
+        Ok((site_bucket, standby_bucket))
+    }
+
     async fn folder(
         &self,
         folder: &Address,
         transfers: &Transfers,
         report: &mut FailBackReport,
     ) -> Result<(), CliError> {
-        let site = Side { client: self.site, name: "site" };
-        let standby = Side { client: self.standby, name: "standby" };
-        let standby_bucket = standby.bucket(&folder.bucket).await?;
-        let site_bucket = match site.find_bucket(&folder.bucket).await? {
-            None if !self.options.dry_run => Some(site.create_bucket_like(&standby_bucket).await?),
-            found => found,
-        };
+        let (site, standby) = self.sides();
+        let (site_bucket, standby_bucket) = self.buckets(folder).await?;
         let file = CheckpointFile::new(self.options.state_dir.as_deref(), self.site, standby.into(), folder);
         let checkpoint = site_bucket.as_ref().map(|bucket| file.load(bucket)).unwrap_or_default();
         let sides = ((site, site_bucket.as_ref()), (standby, &standby_bucket));

@@ -64,10 +64,14 @@ impl FailBackReport {
         }
     }
 
-    pub(super) fn fail(&mut self, path: &str, error: CliError) {
+    pub fn fail(&mut self, path: &str, error: CliError) {
+        self.add_failure(Failure::new(format!("dfs:/{path}"), error));
+    }
+
+    pub fn add_failure(&mut self, failure: Failure) {
         self.failures += 1;
         if self.failed.len() < MAX_FAILURES {
-            self.failed.push(Failure::new(format!("dfs:/{path}"), error));
+            self.failed.push(failure);
         }
     }
 

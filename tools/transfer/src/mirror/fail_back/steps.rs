@@ -90,7 +90,7 @@ impl Steps<'_> {
     }
 
     /// Copies the site's file to its conflict name. An interrupted run may have done that.
-    async fn keep(&self, file: &FileInfo) -> Result<(), CliError> {
+    pub async fn keep(&self, file: &FileInfo) -> Result<(), CliError> {
         let (name, client) = (conflict_path(file), self.site.client);
         let condition = Condition { if_to_version: Some(0), ..Condition::default() };
         let error =

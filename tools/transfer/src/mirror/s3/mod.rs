@@ -2,6 +2,7 @@
 //!
 //! It has no change feed, no history that a mirror reads, and no keys of ours: it gets plaintext, and there is no fail-back from it.
 
+mod bucket;
 mod listing;
 mod object;
 mod write;
@@ -9,21 +10,21 @@ mod write;
 use std::cell::Cell;
 
 use bytes::Bytes;
-use dfs_client::v1::{self, FileInfo};
+use dfs_client::v1::FileInfo;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use tool_kit::address::Address;
 use tool_kit::{CliError, Exit};
 
-pub(super) use self::object::labels_differ;
+pub(super) use self::object::{
+    TAGS_REFUSED, accepted_labels_differ, labels_differ, may_refuse_tags, tags_refused,
+};
 use super::Scope;
 use super::files::on;
 use crate::s3_remote::{S3Call, S3Client, S3Error};
 
 /// Of the responses whose content does not matter.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
-/// `CreateBucket` must name every region but this one.
-const DEFAULT_REGION: &str = "us-east-1";
 
 pub struct S3Destination {
     client: S3Client,
@@ -110,35 +111,6 @@ impl S3Destination {
             Err(error) if error.code == "NoSuchBucket" => Ok(false),
             outcome => outcome.map(|_| true).map_err(refused),
         }
-    }
-
-    pub(super) async fn create_bucket_like(&self, source: &v1::Bucket) -> Result<(), CliError> {
-        let put = S3Call { method: Method::PUT, bucket: self.bucket_for(&source.name), ..S3Call::default() };
-        let body = match self.client.region().await.as_str() {
-            DEFAULT_REGION => Bytes::new(),
-            region => {
-                let region = quick_xml::escape::escape(region);
-                document(
-                    "CreateBucketConfiguration",
-                    &format!("<LocationConstraint>{region}</LocationConstraint>"),
-                )
-            }
-        };
-        match self.client.bytes(&S3Call { body, ..put.clone() }, MAX_RESPONSE_BYTES).await {
-            // The request may have been sent twice.
-            Err(error) if error.code != "BucketAlreadyOwnedByYou" => return Err(refused(error)),
-            _ => {}
-        }
-        if source.versioning() == v1::Versioning::On {
-            let body = document("VersioningConfiguration", "<Status>Enabled</Status>");
-            let md5 = write::content_md5(&body);
-            let headers = [("content-md5", md5.as_str())];
-            let call = S3Call { query: &[("versioning", "")], headers: &headers, body, ..put };
-            self.client.bytes(&call, MAX_RESPONSE_BYTES).await.map_err(|error| {
-                on("the new bucket stays without versioning, unless you turn it on there", error.into())
-            })?;
-        }
-        Ok(())
     }
 
     pub(super) async fn buckets(&self) -> Result<Vec<Address>, CliError> {

@@ -11,7 +11,7 @@ use dfs_types::ids::{from_hex, hex};
 use dfs_types::percent;
 use s3_protocol::encoded_words;
 use s3_protocol::stored_headers::{self, OWN};
-use tool_kit::CliError;
+use tool_kit::{CliError, Exit};
 
 use crate::mirror::marker::MARKER;
 use crate::s3_remote::S3Response;
@@ -22,6 +22,9 @@ pub(super) const STAMP: &str = "dfs-mirror";
 const ETAG: &str = ":etag";
 const TAGS: &str = ":tags";
 const ATTRIBUTES: &str = ":attributes";
+/// In the stamp, in place of the digest of tags that the server did not take.
+const REFUSED: &str = "refused";
+pub(in crate::mirror) const TAGS_REFUSED: &str = "tags_refused";
 
 pub(super) fn has_dot_name(key: &str) -> bool {
     key.split('/').any(|name| name == "." || name == "..")
@@ -37,7 +40,7 @@ pub(super) fn check_key(key: &str) -> Result<(), CliError> {
     Ok(())
 }
 
-/// The headers of `PutObject` for this file. `content` is the id of its content.
+/// The headers of `PutObject` for this file. `content` is the id of its content. `tags_hidden`: its tags were taken off.
 pub(super) fn headers(file: &FileInfo, marker: &str, content: &[u8]) -> Vec<(String, String)> {
     let metadata: BTreeMap<_, _> = file.user_metadata.clone().into_iter().collect();
     let mut headers = stored_headers::all(&file.content_type, &metadata);
@@ -55,7 +58,8 @@ pub(super) fn headers(file: &FileInfo, marker: &str, content: &[u8]) -> Vec<(Str
 
 pub(super) fn stamp(file: &FileInfo, marker: &str, content: &[u8]) -> String {
     let (size, time, content) = (file.size, file.updated_unix_ms, hex(content));
-    let (tags, attributes) = (digest(&tagging(file)), attributes_digest(file));
+    let tags = if file.tags_hidden { REFUSED.to_owned() } else { digest(&tagging(file)) };
+    let attributes = attributes_digest(file);
     format!("{marker} {size} {time} {tags} {attributes} {content}").trim_end().to_owned()
 }
 
@@ -104,6 +108,25 @@ pub(super) fn tags_differ(file: &FileInfo, copy: &FileInfo) -> bool {
 
 pub(in crate::mirror) fn labels_differ(file: &FileInfo, copy: &FileInfo) -> bool {
     tags_differ(file, copy) || entry(copy, ATTRIBUTES) != attributes_digest(file)
+}
+
+/// The same, except for tags that the server has refused.
+pub(in crate::mirror) fn accepted_labels_differ(file: &FileInfo, copy: &FileInfo) -> bool {
+    (tags_differ(file, copy) && entry(copy, TAGS) != REFUSED)
+        || entry(copy, ATTRIBUTES) != attributes_digest(file)
+}
+
+/// R2 refuses `x-amz-tagging` with 501, and B2 with 400. A 403 may be a policy about these tags, which must hold.
+pub(in crate::mirror) fn may_refuse_tags(file: &FileInfo, error: &CliError) -> bool {
+    !file.tags.is_empty() && error.code == "s3" && error.exit == Exit::Failed
+}
+
+pub(in crate::mirror) fn tags_refused(file: &FileInfo) -> CliError {
+    let message = format!(
+        "its content has arrived, but the S3 server refuses its tags ({}). --allow-lost-tags accepts copies without them",
+        tagging(file)
+    );
+    CliError { code: TAGS_REFUSED, ..CliError::failed(message) }
 }
 
 fn tagging(file: &FileInfo) -> String {

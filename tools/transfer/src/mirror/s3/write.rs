@@ -138,8 +138,13 @@ impl S3Destination {
                 _ => {}
             }
         }
+        // Sending the content again would not bring the tags along.
+        let failed = || match file.tags.is_empty() || object::accepted_labels_differ(file, copy) {
+            true => Ok(false),
+            false => Err(object::tags_refused(file)),
+        };
         if file.size > MAX_COPY_BYTES {
-            return Ok(false);
+            return failed();
         }
         ObjectWrite { destination: self, path: &copy.path, listed: Some(copy), stamp: None }.check().await?;
         let (bucket, key) = self.locate(&copy.path);
@@ -154,7 +159,8 @@ impl S3Destination {
         let call = S3Call { method: Method::PUT, bucket, key: &key, headers: &headers, ..S3Call::default() };
         match self.client.xml::<IgnoredAny>(&call).await {
             Err(error) if error.retryable => Err(refused(error)),
-            outcome => Ok(outcome.is_ok()),
+            Err(_) => failed(),
+            Ok(_) => Ok(true),
         }
     }
 
