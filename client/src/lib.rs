@@ -90,6 +90,7 @@ pub use options::{
 pub use progress::{Progress, ProgressSnapshot};
 pub use put::{
     ChunkHasher, HashedChunk, Memory, Multipart, Part, PutChunk, PutResult, Source, StoredChunk, Tap, Writer,
+    finish_aborts,
 };
 pub use session::Session;
 pub use watch::Watcher;

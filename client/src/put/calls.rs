@@ -15,9 +15,6 @@ use crate::options::{Policy, PutOptions};
 use crate::retry::Backoff;
 use crate::{Client, Result};
 
-/// How long a put that failed keeps its caller waiting while it drops its upload. If that does not work, the upload expires.
-const ABORT_TIME: Duration = Duration::from_secs(2);
-
 /// Uploads up to this size need not be in the state before they end. Larger ones are, so that they can be listed and continued.
 pub(crate) const MAX_DEFERRED_BYTES: u64 = 64 * MIB;
 
@@ -61,6 +58,8 @@ pub(crate) struct BeginOptions {
     pub may_defer: bool,
     /// It keeps chunks of the version that it replaces, so the quota may not need room for both.
     pub edit: bool,
+    /// The cluster probably has much of the content, so the disks need not have space for all of it.
+    pub shares_chunks: bool,
     /// The first chunk, if it is there already.
     pub first: Option<Plaintext>,
 }
@@ -99,6 +98,7 @@ pub(crate) async fn begin(client: &Client, path: &DfsPath, options: BeginOptions
         part_of: options.part_of.map(|whole| whole.to_vec().into()).unwrap_or_default(),
         may_defer: options.may_defer,
         edit: options.edit,
+        shares_chunks: options.shares_chunks,
         first_plan: options.first.map(first_plan),
         ..Default::default()
     };
@@ -150,27 +150,6 @@ pub(crate) async fn commit(
     let inner = &client.inner;
     let _timing = inner.longest.time();
     through_a_shortage(client, |left| inner.rpc.mutate(&inner.dials, left, build)).await
-}
-
-/// Tries for a moment to drop an upload. If that fails, it expires.
-pub(crate) async fn abort(client: &Client, upload: UploadId, deferral: Bytes) {
-    let dropping = abort_in_background(client.clone(), upload, deferral);
-    if tokio::time::timeout(ABORT_TIME, dropping).await.is_err() {
-        tracing::debug!(%upload, "the upload was not dropped and will expire");
-    }
-}
-
-/// Drops an upload whose owner is gone. Nobody waits for that, so it tries for as long as any call may.
-pub(crate) async fn abort_in_background(client: Client, upload: UploadId, deferral: Bytes) {
-    let build = |mutation| v1::AbortUploadRequest {
-        mutation: Some(mutation),
-        upload_id: upload.to_vec().into(),
-        deferral: deferral.clone(),
-        ..Default::default()
-    };
-    if let Err(error) = client.inner.rpc.mutate(&client.inner.dials, client.patience(), build).await {
-        tracing::debug!(%upload, %error, "the upload was not dropped");
-    }
 }
 
 async fn through_a_shortage<T, F>(client: &Client, call: impl Fn(Duration) -> F) -> Result<T>

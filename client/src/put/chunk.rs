@@ -13,6 +13,7 @@ use dfs_types::{ChunkId, DfsError, ErasureCode, ErrorCode, Secret, UploadId};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
+use super::abort::Unpaged;
 use super::calls::Begun;
 use super::hashed::HashedChunk;
 use super::planner::Planner;
@@ -54,6 +55,7 @@ pub(crate) struct Upload {
     pub appended: u32,
     /// Only a [`Writer`](super::Writer) sets it, before its first chunk.
     pub customer_key: OnceLock<CustomerKey>,
+    pub unpaged: Unpaged,
 }
 
 impl Upload {
@@ -71,6 +73,7 @@ impl Upload {
             progress,
             appended: 0,
             customer_key: OnceLock::new(),
+            unpaged: Unpaged::default(),
         }
     }
 }
@@ -207,6 +210,7 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                 deadline.bound(upload.planner.place(wish.id, length, wish.must_send, may_stripe)).await
             }
         };
+        upload.unpaged.check_open()?;
         let error = match plan {
             Ok(plan) if plan.stored && receipts.is_empty() => {
                 return Ok(Durability { receipts, stripe: None });
@@ -217,6 +221,7 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                     write_stripe(&upload.client, &upload.realm, &upload.progress, chunk, plan, &deadline)
                         .await?
                 {
+                    upload.unpaged.add(wish.id, wish.bytes, Vec::new(), Some(stripe.clone()));
                     return Ok(Durability { receipts: Vec::new(), stripe: Some(stripe) });
                 }
                 stripe_tries -= 1;
@@ -242,6 +247,9 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
                 };
                 let answer = send(&upload.client, parcel, &deadline, &mut sent).await;
                 upload.progress.add_sent(sent);
+                if let Ok(response) = &answer {
+                    upload.unpaged.add(wish.id, wish.bytes, response.receipts.clone(), None);
+                }
                 match answer {
                     // The usual case needs no list of holders.
                     Ok(response)

@@ -9,6 +9,7 @@
 //! Memory is limited by permits that are passed on with the bytes. Nothing is visible before the commit. If a put ends
 //! early, the next one finds the chunks through the resume file, or they expire with the upload.
 
+mod abort;
 mod calls;
 mod chunk;
 mod cuts;
@@ -39,6 +40,7 @@ use dfs_types::{DfsError, DfsPath, ErrorCode, FileId};
 use futures::future::BoxFuture;
 use tokio::io::AsyncRead;
 
+pub use abort::finish_aborts;
 pub use admission::ByteBudget as Memory;
 pub use hashed::{ChunkHasher, HashedChunk};
 pub use multipart::{Multipart, Part};

@@ -160,7 +160,11 @@ impl Multipart {
         }
         *joined = None;
         let size = parts.iter().map(Part::size).sum();
-        let options = BeginOptions { part_of: Some(target.upload), ..BeginOptions::expecting(size) };
+        let options = BeginOptions {
+            part_of: Some(target.upload),
+            shares_chunks: true,
+            ..BeginOptions::expecting(size)
+        };
         let begun = calls::begin(client, &target.path, options).await?;
         let mut writer = Writer::new(Upload::new(client, begun, Progress::default()), Again::Never);
         let mut hasher = blake3::Hasher::new();
@@ -199,7 +203,7 @@ impl Drop for OpenMultipart {
         if !*self.ended.get_mut()
             && let Ok(runtime) = Handle::try_current()
         {
-            runtime.spawn(calls::abort_in_background(self.client.clone(), self.target.upload, Bytes::new()));
+            super::abort::abort_in_background(self.client.clone(), self.target.upload, &runtime);
         }
     }
 }

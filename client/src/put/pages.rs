@@ -170,6 +170,7 @@ impl Pages {
             }
             round += 1;
         };
+        self.upload.unpaged.remove(&page);
         self.held_bytes -= page.iter().map(held_bytes).sum::<u64>();
         self.next += count as u32;
         self.last_page = Instant::now();

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use dfs_types::limits::chunk_bytes_at;
 use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode};
 use tokio::sync::mpsc;
@@ -13,12 +12,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tracing::Instrument;
 
 use super::Memory;
+use super::abort::{UploadGuard, abort_earlier};
 use super::calls::{self, BeginOptions, Begun, Content};
 use super::chunk::{self, SentChunk, Upload};
 use super::pages::Pages;
 use super::planner::Plaintext;
 use super::resume::{self, About, ChunkList, Note, Noted};
-use super::source::{Again, Chunks, FileStamp, Piece};
+use super::source::{Again, Chunks, Piece};
 use super::{PutResult, put_result};
 use crate::options::{FileRef, PutOptions};
 use crate::progress::Progress;
@@ -120,6 +120,7 @@ impl Transfer<'_> {
             policy: self.options.policy,
             part_of: None,
             edit: self.options.edit.as_ref().is_some_and(|edit| !edit.only_protection),
+            shares_chunks: self.options.cut_by_content,
             // A file of one chunk leaves nothing that another put could continue.
             may_defer: (first.plain.len() as u64) < chunk_bytes_at(0)
                 || expected == Some(first.plain.len() as u64),
@@ -133,48 +134,45 @@ impl Transfer<'_> {
                 session.before.iter().try_for_each(|(index, chunk)| note.sent(*index, *chunk))
             });
         }
-        let (upload, resumed) = (session.begun.upload, session.resumed);
-        let deferral = session.begun.deferral.clone();
-        match self.transfer(session, chunks, first, stamp.clone(), &mut note).await {
+        let Session { begun, appended, before, resumed } = session;
+        let upload = Arc::new(Upload { appended, ..Upload::new(self.client, begun, self.progress.clone()) });
+        let mut guard = UploadGuard::new(&upload);
+        // If there is a note, the upload stays, so that the next put can go on, unless that makes no sense.
+        let is_resumable = |note: &Option<Note>| note.is_some() && upload.deferral.is_empty();
+        if is_resumable(&note) {
+            guard.disarm();
+        }
+        let outcome = self.transfer(&upload, &mut guard.sending, &before, chunks, first, &mut note).await;
+        let error = match outcome {
             Ok(result) => {
+                guard.disarm();
                 if let Some(note) = note {
                     note.remove();
                 }
-                Ok(result)
+                return Ok(result);
             }
-            Err(error)
-                if resumed
-                    && matches!(
-                        error.code,
-                        ErrorCode::Integrity | ErrorCode::ChunksMissing | ErrorCode::ManifestMismatch
-                    ) =>
-            {
-                calls::abort(self.client, upload, deferral).await;
-                if let Some(note) = note {
-                    note.remove();
-                }
-                Err(Ended::NotContinued)
-            }
-            Err(error) => {
-                // If there is a note, the upload stays, so that the next put can go on, unless that makes no sense.
-                let useless = match error.code {
-                    ErrorCode::VersionMismatch | ErrorCode::UploadNotFound | ErrorCode::Integrity => true,
-                    // Until the next put, the bucket may want fewer copies. This upload would go on to want as many as
-                    // before.
-                    ErrorCode::NotEnoughNodes | ErrorCode::NoSpace => {
-                        note.as_ref().is_none_or(|note| note.is_empty)
-                    }
-                    _ => false,
-                };
-                if note.is_none() || useless || !deferral.is_empty() {
-                    calls::abort(self.client, upload, deferral).await;
-                    if let Some(note) = note {
-                        note.remove();
-                    }
-                }
-                Err(error.into())
+            Err(error) => error,
+        };
+        let begins_again = resumed
+            && matches!(
+                error.code,
+                ErrorCode::Integrity | ErrorCode::ChunksMissing | ErrorCode::ManifestMismatch
+            );
+        let useless = match error.code {
+            ErrorCode::VersionMismatch | ErrorCode::UploadNotFound | ErrorCode::Integrity => true,
+            // It would keep the last space from all other puts.
+            ErrorCode::NoSpace => true,
+            // Until the next put, the bucket may want fewer copies. This upload would go on to want as many as before.
+            ErrorCode::NotEnoughNodes => note.as_ref().is_none_or(|note| note.is_empty),
+            _ => false,
+        };
+        if begins_again || useless || !is_resumable(&note) {
+            guard.abort().await;
+            if let Some(note) = note {
+                note.remove();
             }
         }
+        Err(if begins_again { Ended::NotContinued } else { error.into() })
     }
 
     /// Continues the noted upload if it exists and is of this source. Otherwise begins a new one.
@@ -183,14 +181,14 @@ impl Transfer<'_> {
             if noted.matches && may_resume {
                 match self.resume(&noted, begin.expected).await {
                     Ok(Some(session)) => return Ok(session),
-                    Ok(None) => calls::abort(self.client, noted.upload, Bytes::new()).await,
+                    Ok(None) => abort_earlier(self.client, noted.upload).await,
                     // Without its bucket, the upload is gone too. There may be a new bucket with this name.
                     Err(error)
                         if matches!(error.code, ErrorCode::UploadNotFound | ErrorCode::BucketNotFound) => {}
                     Err(error) => return Err(error),
                 }
             } else {
-                calls::abort(self.client, noted.upload, Bytes::new()).await;
+                abort_earlier(self.client, noted.upload).await;
             }
         }
         let begun = calls::begin(self.client, self.path, begin).await?;
@@ -220,17 +218,17 @@ impl Transfer<'_> {
 
     async fn transfer(
         &self,
-        session: Session,
+        upload: &Arc<Upload>,
+        under_way: &mut JoinSet<Result<chunk::DoneChunk>>,
+        before: &BTreeMap<u32, SentChunk>,
         mut chunks: Chunks,
         first: Piece,
-        stamp: Option<FileStamp>,
         note: &mut Option<Note>,
     ) -> Result<PutResult> {
         let parallel = self.client.inner.config.parallel_chunks.max(1);
-        let upload = Upload::new(self.client, session.begun, self.progress.clone());
-        let upload = Arc::new(Upload { appended: session.appended, ..upload });
+        let again = chunks.stamp.clone().map_or(Again::Never, Again::File);
         let first = match self.options.cut_by_content {
-            true => chunks.cut_by_content(first, &upload, self.memory).await?,
+            true => chunks.cut_by_content(first, upload, self.memory).await?,
             false => first,
         };
         let memory = self.memory.clone();
@@ -245,10 +243,8 @@ impl Transfer<'_> {
             }
             Ok::<Chunks, DfsError>(chunks)
         }));
-        let again = stamp.map_or(Again::Never, Again::File);
-        let mut pages = Pages::new(Arc::clone(&upload), again, self.client.memory_bytes);
-        let mut under_way: JoinSet<Result<chunk::DoneChunk>> = JoinSet::new();
-        let mut chunk_list = (session.appended > 0).then(ChunkList::default);
+        let mut pages = Pages::new(Arc::clone(upload), again, self.client.memory_bytes);
+        let mut chunk_list = (upload.appended > 0).then(ChunkList::default);
         let (mut count, mut reading) = (0u32, true);
         while reading || !under_way.is_empty() {
             tokio::select! {
@@ -256,15 +252,15 @@ impl Transfer<'_> {
                     None => reading = false,
                     Some(piece) => {
                         count += 1;
-                        let before = session.before.get(&piece.index).copied();
-                        let upload = Arc::clone(&upload);
+                        let before = before.get(&piece.index).copied();
+                        let upload = Arc::clone(upload);
                         let run = async move { chunk::run(&upload, piece, before).await };
                         under_way.spawn(run.in_current_span());
                     }
                 },
                 Some(done) = under_way.join_next(), if !under_way.is_empty() => {
                     let done = done.map_err(|_| DfsError::new(ErrorCode::Internal, "a chunk's task died"))??;
-                    if session.before.get(&done.index) != Some(&done.as_sent()) {
+                    if before.get(&done.index) != Some(&done.as_sent()) {
                         resume::write(note, |note| note.sent(done.index, done.as_sent()));
                     }
                     if let Some(list) = &mut chunk_list {
@@ -275,7 +271,7 @@ impl Transfer<'_> {
             }
         }
         let chunks = reader.await.map_err(|_| DfsError::new(ErrorCode::Internal, "the reader died"))??;
-        if count < session.appended {
+        if count < upload.appended {
             return Err(DfsError::new(
                 ErrorCode::Integrity,
                 "the source is shorter than the interrupted upload",

@@ -17,13 +17,12 @@ use dfs_types::compression::BlockIndex;
 use dfs_types::limits::{MAX_CHUNK_BYTES, MAX_VERSION_BYTES, MIB, TRASH_PERIOD_MS};
 use dfs_types::{ChunkId, DfsError, DfsPath, ErrorCode, Secret, UploadId};
 use futures::future::BoxFuture;
-use tokio::runtime::Handle;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tracing::Instrument;
 
 use super::Memory;
+use super::abort::UploadGuard;
 use super::calls::{self, BeginOptions, Content};
 use super::chunk::{self, DoneChunk, Upload};
 use super::hashed::{ChunkGuard, HashedChunk};
@@ -45,10 +44,9 @@ pub struct Writer {
     pages: Pages,
     /// When the last page was appended.
     appended: Instant,
-    sending: JoinSet<Result<DoneChunk>>,
+    guard: UploadGuard,
     chunks: u32,
     bytes: u64,
-    ended: bool,
     /// The durable chunks by index, while [`Self::send_all`] runs.
     stored: Option<BTreeMap<u32, StoredChunk>>,
 }
@@ -157,8 +155,8 @@ impl Writer {
     pub(super) fn new(upload: Upload, again: Again) -> Self {
         let upload = Arc::new(upload);
         let pages = Pages::new(Arc::clone(&upload), again, upload.client.memory_bytes);
-        let (appended, sending) = (Instant::now(), JoinSet::new());
-        Self { upload, pages, appended, sending, chunks: 0, bytes: 0, ended: false, stored: None }
+        let (appended, guard) = (Instant::now(), UploadGuard::new(&upload));
+        Self { upload, pages, appended, guard, chunks: 0, bytes: 0, stored: None }
     }
 
     /// An empty buffer for a chunk of so many bytes. It is sealed in place, so it needs a little more room.
@@ -230,10 +228,10 @@ impl Writer {
             if self.bytes + size > MAX_VERSION_BYTES {
                 return Err(DfsError::new(ErrorCode::LimitExceeded, "a file holds at most 64 TiB"));
             }
-            while let Some(done) = self.sending.try_join_next() {
+            while let Some(done) = self.guard.sending.try_join_next() {
                 self.add(done).await?;
             }
-            while self.sending.len() >= self.upload.client.inner.config.parallel_chunks.max(1) {
+            while self.guard.sending.len() >= self.upload.client.inner.config.parallel_chunks.max(1) {
                 self.collect().await?;
             }
             let (index, offset) = (self.chunks, self.bytes);
@@ -250,7 +248,7 @@ impl Writer {
                 let done = chunk::run(&upload, piece, None).await?;
                 Ok::<_, DfsError>(DoneChunk { held: None, ..done })
             };
-            self.sending.spawn(run.in_current_span());
+            self.guard.sending.spawn(run.in_current_span());
             Ok(())
         })
     }
@@ -261,7 +259,7 @@ impl Writer {
     /// # Errors
     /// As [`push`](Self::push).
     pub async fn keep_alive(&mut self) -> Result<()> {
-        while let Some(done) = self.sending.try_join_next() {
+        while let Some(done) = self.guard.sending.try_join_next() {
             self.add(done).await?;
         }
         self.append_if_due().await
@@ -300,7 +298,7 @@ impl Writer {
     }
 
     async fn collect(&mut self) -> Result<()> {
-        match self.sending.join_next().await {
+        match self.guard.sending.join_next().await {
             Some(done) => self.add(done).await,
             None => Ok(()),
         }
@@ -337,7 +335,7 @@ impl Writer {
     /// Waits until everything is durable.
     fn finish(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
-            while !self.sending.is_empty() {
+            while !self.guard.sending.is_empty() {
                 self.collect().await?;
             }
             Ok(())
@@ -375,7 +373,7 @@ impl Writer {
         let Upload { client, id, .. } = &*self.upload;
         let done =
             self.pages.finish(|deferred| calls::commit(client, *id, &content, &options, deferred)).await?;
-        self.ended = true;
+        self.guard.disarm();
         Ok(done)
     }
 
@@ -406,19 +404,7 @@ impl Writer {
             client.inner.rpc.mutate(&client.inner.dials, client.patience(), build)
         };
         self.pages.finish(keep).await?;
-        self.ended = true;
+        self.guard.disarm();
         Ok(())
-    }
-}
-
-impl Drop for Writer {
-    fn drop(&mut self) {
-        // Without a runtime the program is going down, and the upload expires.
-        if !self.ended
-            && let Ok(runtime) = Handle::try_current()
-        {
-            let Upload { client, id, deferral, .. } = &*self.upload;
-            runtime.spawn(calls::abort_in_background(client.clone(), *id, deferral.clone()));
-        }
     }
 }
