@@ -32,6 +32,8 @@ pub struct Client {
     pub(crate) cache: Option<ChunkCache>,
     /// Changes through this handle are refused once it is revoked.
     pub(crate) lease: Option<LeaseId>,
+    /// Changes through this handle have the caller's consent to new readers.
+    pub(crate) allow_shared: bool,
     /// For the content that is put and read through this handle.
     pub(crate) rate_limit: Option<RateLimit>,
 }
@@ -70,7 +72,15 @@ impl Client {
         let pace = Arc::new(Pace::new(config.parallel_chunks));
         let config = Arc::new(config);
         let inner = Arc::new(Inner { config, rpc, dials, longest, awake, pace });
-        Ok(Self { memory_bytes, shared_memory: None, cache: None, lease: None, rate_limit: None, inner })
+        Ok(Self {
+            memory_bytes,
+            shared_memory: None,
+            cache: None,
+            lease: None,
+            allow_shared: false,
+            rate_limit: None,
+            inner,
+        })
     }
 
     /// A client by a `dfsctl.toml`.

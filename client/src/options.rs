@@ -136,7 +136,7 @@ pub struct BucketOptions {
     pub object_lock: Option<v1::ObjectLock>,
     /// Only when the bucket is changed, and for administrators: its new owner. Empty: the owner stays.
     pub owner: String,
-    /// Changes the owner even if the new owner's IAM policies then open the bucket to others.
+    /// Changes the owner even if the new owner's IAM policies then open the bucket to others, and publishes a bucket with an upload link.
     pub allow_shared: bool,
     /// Only when the bucket is changed: publishes each file that it gets from now on. Unspecified: no more.
     pub publish: Option<v1::DagProfile>,
@@ -190,7 +190,7 @@ pub struct LinkOptions {
     pub max_uses: u64,
     /// Makes an upload link for a folder, whose visitors add files up to these limits and read nothing. Feature level 10.
     pub upload: Option<v1::UploadLimits>,
-    /// Makes an upload link although the public, all users or the holders of a share link can read the folder.
+    /// Makes the link although the public, all users or the holders of a share link can then read what visitors of an upload link send.
     pub allow_shared: bool,
     /// What people read about it. Feature level 11.
     pub details: v1::LinkDetails,

@@ -71,8 +71,9 @@ enum BucketCommand {
         /// Give the bucket to this user (administrators only)
         #[arg(long, value_name = "USER")]
         owner: Option<String>,
-        /// Change the owner even if the new owner's policies then open the bucket to other users
-        #[arg(long, requires = "owner")]
+        /// Change the owner even if the new owner's policies then open the bucket to other users, or publish a bucket that
+        /// has an upload link
+        #[arg(long)]
         allow_shared: bool,
         /// Publish each file that the bucket gets from now on, so that everybody can read it by its CID. The profile says how
         /// content becomes blocks. Hidden files, such as .env, are left out. `none` ends that, and what is published stays so
@@ -97,6 +98,9 @@ enum BucketCommand {
         with: String,
         #[command(flatten)]
         share: Share,
+        /// Share it even if that opens what visitors send through an upload link
+        #[arg(long)]
+        allow_shared: bool,
     },
     /// Stop sharing a bucket with a user or group
     Unshare {
@@ -118,6 +122,9 @@ enum BucketCommand {
         /// Delete the policy
         #[arg(long, conflicts_with = "set")]
         clear: bool,
+        /// Change the policy even if that opens what visitors send through an upload link
+        #[arg(long)]
+        allow_shared: bool,
     },
     /// Show whether public ACLs count in a bucket, or allow or ignore them
     ///
@@ -377,19 +384,22 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             }
             show_with(&bucket, Backlog::of_cluster(&bucket), Some(ended), context)
         }
-        BucketCommand::Share { bucket, with, share } => {
+        BucketCommand::Share { bucket, with, share, allow_shared } => {
             let actions = share.actions();
             if actions == 0 {
                 return Err(CliError::usage("say what they may do: --read, --write, --edit or --manage"));
             }
-            show_changed(&client.share_bucket(&bucket, &with, actions).await?, context)
+            show_changed(
+                &client.allowing_shared(allow_shared).share_bucket(&bucket, &with, actions).await?,
+                context,
+            )
         }
         BucketCommand::Unshare { bucket, with } => {
             let bucket = client.share_bucket(&bucket, &with, 0).await?;
             held_revocation::warn(bucket.position, context.output);
             show_changed(&bucket, context)
         }
-        BucketCommand::Policy { bucket, set, clear } => {
+        BucketCommand::Policy { bucket, set, clear, allow_shared } => {
             let mut ended = json!([]);
             if set.is_some() || clear {
                 let policy = match &set {
@@ -400,7 +410,7 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                 let name = bucket.clone();
                 let wanted = v1::SetBucketAccessRequest { name, setting, policy, ..Default::default() };
                 let effects = SideEffects::of(&client, Change::SetBucketAccess(wanted.clone())).await;
-                client.set_bucket_access(wanted).await?;
+                client.allowing_shared(allow_shared).set_bucket_access(wanted).await?;
                 ended = effects.name_ended(context.output)?;
             }
             let policy = client.bucket_access(&bucket, v1::AccessSetting::Policy).await?.policy;

@@ -27,6 +27,9 @@ pub(crate) enum GrantCommand {
         with: String,
         #[command(flatten)]
         level: Level,
+        /// Share it even if that opens what visitors send through an upload link
+        #[arg(long)]
+        allow_shared: bool,
     },
     /// Stop sharing a folder with a user or group
     #[command(after_help = "Examples:\n  dfsctl share revoke dfs://photos/2026/ ann")]
@@ -83,10 +86,13 @@ async fn side_effects(client: &Client, folder: &Address, with: &str, actions: Ac
 
 pub(crate) async fn run(command: GrantCommand, client: &Client, context: &Context) -> Result<(), CliError> {
     match command {
-        GrantCommand::Grant { folder, with, level } => {
+        GrantCommand::Grant { folder, with, level, allow_shared } => {
             let folder = Address::parse(&folder)?;
             let effects = side_effects(client, &folder, &with, level.actions()).await;
-            let response = client.share_folder(&folder.folder(), &with, level.actions().bits()).await?;
+            let response = client
+                .allowing_shared(allow_shared)
+                .share_folder(&folder.folder(), &with, level.actions().bits())
+                .await?;
             let grant = response.grant.unwrap_or_default();
             let mut value = grant_json(&grant);
             value["ended_links"] = effects.name_ended(context.output)?;

@@ -59,8 +59,8 @@ pub(crate) struct ShareArgs {
     /// With --upload: how many files all visitors may add together [default: 100]
     #[arg(long, value_name = "N", requires = "upload", value_parser = crate::flag_values::count(1..=u64::MAX))]
     max_files: Option<u64>,
-    /// With --upload: make the link although the public, all users or the holders of a share link can read the folder
-    #[arg(long, requires = "upload")]
+    /// Make the link although the public, all users or the holders of a share link can then read what visitors of an upload link send
+    #[arg(long)]
     allow_shared: bool,
     /// A note for lists of links, such as who has got it. Visitors do not see it
     #[arg(long, value_name = "TEXT")]

@@ -47,13 +47,13 @@ impl Client {
     /// # Errors
     /// `failed_precondition` if the cluster cannot publish or compress files yet.
     pub async fn set_bucket(&self, name: &str, options: BucketOptions) -> Result<v1::Bucket> {
+        let allow_shared = self.allow_shared || options.allow_shared;
         let build = |mutation| v1::SetBucketRequest {
-            mutation: Some(mutation),
+            mutation: Some(v1::Mutation { allow_shared, ..mutation }),
             name: name.to_owned(),
             policy: options.wire_policy(),
             keep_ms: options.keep_ms,
             owner: options.owner.clone(),
-            allow_shared: options.allow_shared,
             versioning: options.versioning as i32,
             object_lock: options.object_lock,
             publish: options.publish.map(Into::into),

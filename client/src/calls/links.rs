@@ -18,12 +18,18 @@ pub struct NewLink {
 }
 
 impl Client {
+    /// The same client, with or without the consent that its shares, grants, policies and links open what visitors send through an
+    /// upload link. Without it the cluster refuses such a change, with the reason `upload_folder_shared`.
+    pub fn allowing_shared(&self, allowed: bool) -> Self {
+        Self { allow_shared: allowed, ..self.clone() }
+    }
+
     /// Makes a link for a file, or for all files of a folder. The path of a folder has a slash at its end. Everybody
     /// who has the link can read that, as long as the caller may. With [`LinkOptions::upload`] they can add files to the folder
     /// instead, and read nothing.
     pub async fn create_link(&self, path: &str, options: &LinkOptions) -> Result<NewLink> {
         let secret = LinkSecret::draw(&OsEntropy);
-        let id = secret.id();
+        let (id, client) = (secret.id(), self.allowing_shared(self.allow_shared || options.allow_shared));
         let details = Some(options.details.clone()).filter(|details| *details != v1::LinkDetails::default());
         let info = match options.upload {
             None => {
@@ -36,7 +42,7 @@ impl Client {
                     max_uses: options.max_uses,
                     details: details.clone(),
                 };
-                self.change(build).await?
+                client.change(build).await?
             }
             Some(_) if options.max_uses != 0 => {
                 let message = "an upload link has no downloads to limit: limit its files";
@@ -50,10 +56,9 @@ impl Client {
                     lifetime_ms: options.lifetime_ms,
                     password: options.password.to_string(),
                     upload,
-                    allow_shared: options.allow_shared,
                     details: details.clone(),
                 };
-                self.change(build).await?
+                client.change(build).await?
             }
         };
         Ok(NewLink { url_path: secret.url_path(), info })

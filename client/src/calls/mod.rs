@@ -63,7 +63,9 @@ impl Client {
         &self,
         build: impl Fn(v1::Mutation) -> Q + Send,
     ) -> Result<Q::Answer> {
-        let build = move |mutation| build(self.fenced(mutation, None));
+        let build = move |mutation| {
+            build(v1::Mutation { allow_shared: self.allow_shared, ..self.fenced(mutation, None) })
+        };
         self.inner.rpc.mutate(&self.inner.dials, self.operation(), build).await
     }
 }

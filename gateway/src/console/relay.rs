@@ -45,9 +45,10 @@ impl RelayedMethod {
                 // The request id is the gateway's, because it is the gateway that retries.
                 let given =
                     request.get_field(&field).as_message().map(DynamicMessage::transcode_to::<v1::Mutation>);
-                let unchanged_since = given.and_then(Result::ok).unwrap_or_default().unchanged_since;
+                let v1::Mutation { unchanged_since, allow_shared, .. } =
+                    given.and_then(Result::ok).unwrap_or_default();
                 let mut build = |mutation: v1::Mutation| {
-                    let mutation = v1::Mutation { unchanged_since, ..mutation };
+                    let mutation = v1::Mutation { unchanged_since, allow_shared, ..mutation };
                     request.clear_field(&field);
                     if let Value::Message(message) = request.get_field_mut(&field) {
                         message.transcode_from(&mutation).expect("the field is a Mutation");

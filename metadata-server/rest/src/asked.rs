@@ -40,6 +40,11 @@ impl Asked {
         Some(self.operations.new_mutation())
     }
 
+    /// The same for one that can have the caller's consent to new readers.
+    pub fn sharing_mutation(&self, allow_shared: bool) -> Option<v1::Mutation> {
+        Some(v1::Mutation { allow_shared, ..self.operations.new_mutation() })
+    }
+
     /// For a new share link. Clients of gRPC draw the secret themselves.
     pub fn draw_link(&self) -> LinkSecret {
         LinkSecret::draw(&*self.operations.parts.entropy)

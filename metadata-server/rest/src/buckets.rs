@@ -76,13 +76,12 @@ pub async fn set_bucket(
     let policy = policy_of(wanted.policy, wanted.erasure.as_deref())?;
     let is_dry_run = wanted.dry_run == Some(true);
     let request = v1::SetBucketRequest {
-        mutation: asked.new_mutation(),
+        mutation: asked.sharing_mutation(wanted.allow_shared.unwrap_or_default()),
         name: name.to_string(),
         policy: policy.filter(|_| !is_dry_run),
         dry_run: is_dry_run.then(|| policy.unwrap_or_default()),
         keep_ms: wanted.keep_ms,
         owner: wanted.owner.unwrap_or_default(),
-        allow_shared: wanted.allow_shared.unwrap_or_default(),
         versioning: wanted.versioning.map_or(v1::Versioning::Unspecified, v1::Versioning::from).into(),
         object_lock: None,
         publish: None,

@@ -53,7 +53,7 @@ pub async fn create_link(
     let max_uses = not_zero("max_downloads", wanted.max_downloads, MAX_DOWNLOADS)?;
     let link = asked.draw_link();
     let request = v1::CreateLinkRequest {
-        mutation: asked.new_mutation(),
+        mutation: asked.sharing_mutation(wanted.allow_shared),
         link_id: link.id().to_vec().into(),
         path: wanted.path,
         lifetime_ms,

@@ -35,10 +35,11 @@ pub async fn list_folder_grants(asked: Asked) -> Answer<FolderGrantList> {
 #[utoipa::path(put, path = "/folders/grants", tag = "files", operation_id = "share_folder", request_body = ShareFolder,
     responses((status = 200, description = "Set or ended.", body = FolderShared), OfBucketShare))]
 pub async fn share_folder(Plain(asked): Plain, Body(wanted): Body<ShareFolder>) -> Answer<FolderShared> {
-    let ShareFolder { path, with, access } = wanted;
+    let ShareFolder { path, with, access, allow_shared } = wanted;
     let actions = access.map_or(0, Access::actions);
-    let done =
-        asked.call(v1::ShareFolderRequest { mutation: asked.new_mutation(), path, with, actions }).await?;
+    let done = asked
+        .call(v1::ShareFolderRequest { mutation: asked.sharing_mutation(allow_shared), path, with, actions })
+        .await?;
     Ok(Json(FolderShared { changed: done.changed, position: done.position }))
 }
 
@@ -54,13 +55,12 @@ pub async fn create_upload_link(
 ) -> Result<(StatusCode, Secret<NewLink>), Problem> {
     let link = asked.draw_link();
     let request = v1::CreateUploadLinkRequest {
-        mutation: asked.new_mutation(),
+        mutation: asked.sharing_mutation(wanted.allow_shared),
         link_id: link.id().to_vec().into(),
         path: wanted.path,
         lifetime_ms: lifetime(wanted.lifetime_ms)?,
         password: wanted.password.unwrap_or_default(),
         details: None,
-        allow_shared: wanted.allow_shared,
         upload: Some(v1::UploadLimits {
             max_bytes: int64("max_bytes", wanted.max_bytes)?,
             max_files: int64("max_files", wanted.max_files)?,

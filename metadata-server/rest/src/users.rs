@@ -235,7 +235,7 @@ pub async fn share_bucket(
     Body(wanted): Body<ShareBucket>,
 ) -> Answer<Bucket> {
     let request = v1::ShareBucketRequest {
-        mutation: asked.new_mutation(),
+        mutation: asked.sharing_mutation(wanted.allow_shared),
         bucket: name.to_string(),
         with: wanted.with,
         actions: wanted.access.map_or(0, |access| access.actions()),

@@ -183,7 +183,7 @@ pub use tolerance::{
     TOLERANCE_PAGE, TolerancePage, tolerance_of_chunk, tolerance_of_deficits, tolerance_page,
 };
 pub use unlisted::{DeficitTotals, deficit_totals};
-pub use upload_readers::upload_readers;
+pub use upload_readers::{exposed_upload_folder, may_expose_uploads, upload_readers};
 pub use uploads::{parts_page, upload_chunks, upload_entries, upload_head, upload_now};
 pub use usage::{
     bucket_usage, kept_bytes, may_begin_multipart, owner_usage, usage_to_count, versions_without_room,

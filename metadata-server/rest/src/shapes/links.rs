@@ -30,6 +30,9 @@ pub struct CreateLink {
     /// Absent: no limit.
     #[schema(minimum = 1, maximum = 1_000_000_000)]
     pub max_downloads: Option<u64>,
+    /// Share it even if that opens what visitors send through an upload link.
+    #[serde(default)]
+    pub allow_shared: bool,
 }
 
 /// A share link that was just made.

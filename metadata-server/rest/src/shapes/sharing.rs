@@ -25,6 +25,9 @@ pub struct ShareFolder {
     pub with: String,
     /// Not `manage`. Absent: the grant ends.
     pub access: Option<Access>,
+    /// Share it even if that opens what visitors send through an upload link.
+    #[serde(default)]
+    pub allow_shared: bool,
 }
 
 /// A grant that was set or ended.

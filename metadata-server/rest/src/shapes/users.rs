@@ -240,4 +240,7 @@ pub struct ShareBucket {
     pub with: String,
     /// Absent: nothing any more.
     pub access: Option<Access>,
+    /// Share it even if that opens what visitors send through an upload link.
+    #[serde(default)]
+    pub allow_shared: bool,
 }

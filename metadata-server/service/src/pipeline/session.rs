@@ -212,6 +212,11 @@ impl Session {
         if let Some(outcome) = self.despite_rollback(&command).await {
             return outcome;
         }
+        let has_consent = mutation.as_ref().is_some_and(|mutation| mutation.allow_shared);
+        if !has_consent && command.kind.as_ref().is_some_and(query::may_expose_uploads) {
+            // Boxed, because the future of every handler contains this one.
+            Box::pin(self.refuse_exposed_uploads(command.clone())).await?;
+        }
         self.parts().pipeline.user_writes.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
         let result = self.parts().consensus.propose(command, self.deadline).await?;
         self.changed(touch, &result);

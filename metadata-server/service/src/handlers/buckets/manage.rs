@@ -251,7 +251,8 @@ impl Session {
         };
         // Apply refuses other callers, who must not learn the names of policies.
         let may_give = self.viewer()?.is_admin() && !self.viewer()?.is_restricted();
-        if may_give && !owner.is_empty() && owner != bucket.owner && !request.allow_shared {
+        let has_consent = request.mutation.as_ref().is_some_and(|mutation| mutation.allow_shared);
+        if may_give && !owner.is_empty() && owner != bucket.owner && !has_consent {
             let (view, bucket, owner) = (view.clone(), v1::BucketRow::clone(&bucket), owner.clone());
             self.scan(move |_| new_owner::refuse_new_readers(&view, &bucket, &owner)).await?;
         }

@@ -112,22 +112,9 @@ fn path_of(kv: &dyn KvRead, row: &v1::LinkRow) -> Result<String, DfsError> {
     Ok(format!("/{bucket}/{}", row.key))
 }
 
-/// Those who send files through an upload link expect that other visitors cannot read them.
-fn refuse_if_shared(folder: &str, readers: v1::UploadReaders) -> Result<(), DfsError> {
-    let readers = match readers {
-        v1::UploadReaders::Anyone => "anyone, without logging in,",
-        v1::UploadReaders::AllUsers => "every user of the cluster",
-        v1::UploadReaders::LinkHolders => "anyone with a share link to that folder",
-        v1::UploadReaders::ChosenUsers | v1::UploadReaders::Unspecified => return Ok(()),
-    };
-    let message = format!("{readers} could read what visitors send to {folder:?}");
-    let error = DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("upload_folder_shared");
-    Err(error.with_remedy(": choose a folder that is not shared, or consent with `--allow-shared` (`allow_shared` in REST and the SDK)", []))
-}
-
 impl Session {
     pub async fn create_link(&self, request: v1::CreateLinkRequest) -> Result<v1::LinkInfo, DfsError> {
-        self.make_link(request, None, false).await
+        self.make_link(request, None).await
     }
 
     pub async fn create_upload_link(
@@ -135,19 +122,11 @@ impl Session {
         request: v1::CreateUploadLinkRequest,
     ) -> Result<v1::LinkInfo, DfsError> {
         require_level(&self.local()?, RELEASE_0_10)?;
-        let v1::CreateUploadLinkRequest {
-            mutation,
-            link_id,
-            path,
-            lifetime_ms,
-            password,
-            upload,
-            details,
-            allow_shared,
-        } = request;
+        let v1::CreateUploadLinkRequest { mutation, link_id, path, lifetime_ms, password, upload, details } =
+            request;
         let request =
             v1::CreateLinkRequest { mutation, link_id, path, lifetime_ms, password, max_uses: 0, details };
-        self.make_link(request, Some(upload.unwrap_or_default()), allow_shared).await
+        self.make_link(request, Some(upload.unwrap_or_default())).await
     }
 
     /// With `limits` it is an upload link.
@@ -155,7 +134,6 @@ impl Session {
         &self,
         mut request: v1::CreateLinkRequest,
         limits: Option<v1::UploadLimits>,
-        allow_shared: bool,
     ) -> Result<v1::LinkInfo, DfsError> {
         let password = Zeroizing::new(std::mem::take(&mut request.password));
         if password.len() > MAX_PASSWORD_BYTES {
@@ -178,11 +156,6 @@ impl Session {
             ))
         };
         let ((bucket, file_id), view) = self.look_to_write(find).await?;
-        if limits.is_some() && !allow_shared && query::link(&view, id)?.is_none() {
-            let readers =
-                query::upload_readers(&view, self.viewer()?, &bucket, split_path(&request.path)?.1)?;
-            refuse_if_shared(&request.path, readers)?;
-        }
         let password_hash = match password.is_empty() {
             true => Bytes::new(),
             false => password_hash(&self.operations.pepper(&view)?, &id, &password).to_vec().into(),

@@ -6,6 +6,7 @@ mod link_settings;
 pub mod links;
 mod new_readers;
 mod public_files;
+mod upload_folders;
 
 pub(crate) mod published;
 
