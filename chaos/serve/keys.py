@@ -96,12 +96,13 @@ for variables in [{f"{name}_FILE": name for name in MINIO}, {}]:
     with serving("--allow-weak-password", DFS_BUCKETS="photos", **variables):
         assert first.ways_in() == ALL and (dfsctl_json("s3key ls"), S3_ENV.read_text()) == before
 
-print("  another secret takes effect, and so does the former one after it")
-with serving(DFS_ROOT_USER=first.pair[0], DFS_ROOT_PASSWORD="seven ripe quinces", **MINIO):
+print("  another secret takes effect, and the former one does not return")
+SECOND = MINIO | {"MINIO_ROOT_PASSWORD": "seven ripe quinces"}
+with serving(DFS_ROOT_USER=first.pair[0], DFS_ROOT_PASSWORD=SECOND["MINIO_ROOT_PASSWORD"], **MINIO):
     second = Holder()
     assert (second.ways_in(), first.ways_in()) == (ALL, set()) and "easy to guess" not in LOG.read_text()
 with serving(DFS_SERVE_ALLOW_WEAK_PASSWORD="true", **MINIO):
-    assert (first.ways_in(), second.ways_in()) == ({"s3", "login"}, set())
+    assert (first.ways_in(), second.ways_in()) == (set(), ALL) and "revoked or replaced" in LOG.read_text()
     connect("app.s3.env").head_object(Bucket="photos", Key="a")
 
     print("  a revoked pair opens nothing")
@@ -110,13 +111,13 @@ with serving(DFS_SERVE_ALLOW_WEAK_PASSWORD="true", **MINIO):
     assert not revoked.ways_in() and not revoked.logs_in("admin")
 
 print("  and no start brings it back, also under another name or after another pair")
-with serving(**MINIO):
+with serving(**SECOND):
     assert not revoked.ways_in() and not revoked.logs_in("admin") and "was revoked" in LOG.read_text()
     connect("app.s3.env").head_object(Bucket="photos", Key="a")
 with serving(**MINIO | {"MINIO_ROOT_PASSWORD": "eight sour cherries"}):
     renewed = Holder()
     assert (renewed.ways_in(), revoked.ways_in()) == (ALL, set())
-with serving("--allow-weak-password", **MINIO | {"MINIO_ROOT_USER": "another"}):
+with serving(**SECOND | {"MINIO_ROOT_USER": "another"}):
     assert renewed.ways_in() == ALL and not revoked.logs_in("admin") and "was revoked" in LOG.read_text()
     dfsctl("s3key revoke", "root key")
 

@@ -135,7 +135,7 @@ pub(super) async fn apply(
             // The start goes on, so that a reboot does not take the files from all other keys.
             let Some(key) = installed else {
                 output.warning(format!(
-                    "the root key of the variables was revoked, and stays so: set a new {password} and restart"
+                    "the root key of the variables was revoked or replaced, and stays so: set a new {password} and restart"
                 ));
                 return Ok(present.map(|key| key.access_key));
             };

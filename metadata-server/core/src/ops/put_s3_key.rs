@@ -48,6 +48,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::PutS3Key) -> OpResult {
         features::require_level(ctx.kv(), features::RELEASE_0_11)?;
         set_password::apply(ctx, password)?;
         revoke_root_key(ctx, PrincipalId::from_slice(&c.principal_id)?)?;
+        if !c.former_root_secret_id.is_empty() && ctx.feature_level()? >= features::RELEASE_0_13 {
+            ctx.put::<ImportedAccessKeys>(&CredentialId::from_slice(&c.former_root_secret_id)?, &());
+        }
     }
     if let Some(pair) = &c.imported {
         reserve(ctx, CredentialId::from_slice(&c.credential_id)?, pair)?;

@@ -1,5 +1,6 @@
 //! The root key: an imported S3 key pair of the first administrator that also logs in, as MinIO's root credentials do.
-//! `dfsctl serve` states it at every start, so stating the present pair changes nothing, and a revoked secret is refused for good.
+//! `dfsctl serve` states it at every start, so stating the present pair changes nothing, and a secret that was revoked or replaced
+//! is refused for good.
 
 use bytes::Bytes;
 use dfs_proto::v1;
@@ -33,8 +34,8 @@ pub(super) fn user_of_login<'n>(kv: &dyn KvRead, name: &'n str) -> Result<&'n st
 pub(super) enum RootKeyChange {
     /// This row has the pair already.
     None(Box<v1::CredentialRow>),
-    /// The new key comes with this password.
-    Replace(Box<v1::SetPassword>),
+    /// The new key comes with this password, and ends the secret with this id, if that is not empty.
+    Replace(Box<v1::SetPassword>, Bytes),
 }
 
 impl Session {
@@ -50,8 +51,9 @@ impl Session {
             let message = format!("only the user {ADMIN_NAME} can have the root key");
             return Err(DfsError::new(ErrorCode::InvalidArgument, message));
         }
-        if query::was_imported(&view, self.root_secret_id(&view, secret_key)?)? {
-            let message = "a root key with this secret was revoked: choose a new secret";
+        let secret_id = self.root_secret_id(&view, secret_key)?;
+        if query::was_imported(&view, secret_id)? {
+            let message = "a root key with this secret was revoked or replaced: choose a new secret";
             return Err(DfsError::new(ErrorCode::FailedPrecondition, message).with_reason("root_key_revoked"));
         }
         let present = find(&view, |key| key == access_key)?;
@@ -65,24 +67,34 @@ impl Session {
             return Err(DfsError::new(ErrorCode::AlreadyExists, message));
         }
         let (pepper, salt) = (self.operations.pepper(&view)?, self.operations.draw16());
-        Ok(RootKeyChange::Replace(Box::new(v1::SetPassword {
+        let mut ended = self.ended_secret(&view, find(&view, |_| true)?)?;
+        // Only the access key changes.
+        if ended.as_ref() == secret_id.as_bytes() {
+            ended.clear();
+        }
+        let password = v1::SetPassword {
             credential_id: self.operations.draw16().to_vec().into(),
             principal_id: owner.principal_id.clone(),
             hash: Some(self.parts().users.passwords.hash(secret_key.clone(), pepper, salt).await?),
             ..Default::default()
-        })))
+        };
+        Ok(RootKeyChange::Replace(Box::new(password), ended))
     }
 
     /// What the revocation of this credential leaves in the state. Empty unless it is the root key.
     pub(super) async fn root_secret_to_end(&self, credential_id: &[u8]) -> Result<Bytes, DfsError> {
         let view = self.view().await?;
         let root = find(&view, |_| true)?.filter(|row| row.credential_id.as_ref() == credential_id);
-        let Some(row) = root.filter(|_| require_level(&view, RELEASE_0_13).is_ok()) else {
+        self.ended_secret(&view, root)
+    }
+
+    fn ended_secret(&self, kv: &dyn KvRead, root: Option<v1::CredentialRow>) -> Result<Bytes, DfsError> {
+        let Some(row) = root.filter(|_| require_level(kv, RELEASE_0_13).is_ok()) else {
             return Ok(Bytes::new());
         };
         let access_key = row.imported.as_ref().map_or("", |pair| pair.access_key.as_str());
         let secret_key = secret_of(&self.parts().keyring, &row, access_key)?;
-        Ok(self.root_secret_id(&view, &secret_key)?.to_vec().into())
+        Ok(self.root_secret_id(kv, &secret_key)?.to_vec().into())
     }
 
     /// The access key has no part in it, because the secret alone logs `admin` in.

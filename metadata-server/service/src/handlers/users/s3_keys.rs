@@ -193,13 +193,13 @@ impl Session {
             require_level(&self.local()?, RELEASE_0_12)?;
             restriction.get_or_insert_default().iam_policy = Some(Box::new(policy));
         }
-        let mut root_password = None;
+        let (mut root_password, mut former_root_secret_id) = (None, Default::default());
         if request.root {
             match self.root_key_change(&owner, &access_key, &secret_key).await? {
                 RootKeyChange::None(row) => return info(&self.local()?, &row, &owner.name, row.position),
-                RootKeyChange::Replace(mut password) => {
+                RootKeyChange::Replace(mut password, ended) => {
                     password.password_id = password_id.clone();
-                    root_password = Some(password);
+                    (root_password, former_root_secret_id) = (Some(password), ended);
                 }
             }
         }
@@ -220,6 +220,7 @@ impl Session {
             lifetime_ms: request.lifetime_ms,
             password_id,
             root_password,
+            former_root_secret_id,
         });
         let result = self.propose(&hide_request(&request.mutation)?, kind).await?;
         let view = self.local()?;
