@@ -6,8 +6,8 @@
 use axum::response::Response;
 use dfs_client::FileRef;
 use http::header::{
-    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, CONTENT_SECURITY_POLICY, IF_MATCH, IF_MODIFIED_SINCE,
-    IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
+    ACCEPT_RANGES, CACHE_CONTROL, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, IF_MATCH,
+    IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, IF_UNMODIFIED_SINCE, RANGE,
 };
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode};
@@ -21,7 +21,7 @@ use crate::thumbnails::{Size, Thumbnails};
 use crate::web::foreign;
 
 /// It counts as a download if it begins with the first byte.
-pub async fn download(visitor: &Visitor, mut head: Parts, key: &str) -> Answer {
+pub async fn download(visitor: &Visitor, mut head: Parts, key: &str, as_attachment: bool) -> Answer {
     if visitor.is_limited {
         // Otherwise a program that fetches a file in parts would use up all downloads for one file.
         for name in [RANGE, IF_RANGE, IF_MATCH, IF_NONE_MATCH, IF_MODIFIED_SINCE, IF_UNMODIFIED_SINCE] {
@@ -30,6 +30,10 @@ pub async fn download(visitor: &Visitor, mut head: Parts, key: &str) -> Answer {
     }
     let (info, mut response) = read::answer(&visitor.client, visitor.file(key), &head, None).await?;
     let headers = response.headers_mut();
+    if as_attachment {
+        // No browser shows this type, so the guard makes it an attachment.
+        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
+    }
     foreign::guard(&info, headers);
     // The file can have a header of its own that lets caches keep it. Then it could be read after the link has ended.
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));

@@ -2,8 +2,8 @@
 //! makes the links.
 //!
 //! - `GET /s/SECRET`: a page about the file, or with what is in the folder. `?json`: the same as JSON.
-//! - `GET /s/SECRET/NAME`: the content, or its `?preview` or `?thumbnail`. Behind the link for a folder stands the path of a file
-//!   in it.
+//! - `GET /s/SECRET/NAME`: the content, also as a `?download`, or its `?preview` or `?thumbnail`. Behind the link for a folder
+//!   stands the path of a file in it.
 //! - `GET /s/SECRET/FOLDER/?zip`: all files below, as one zip.
 //! - `GET /s/SECRET?unlock`: a cookie for the password.
 //! - `PUT /s/SECRET/NAME`: a file for an upload link ([`upload`], [`reservations`]).
@@ -150,7 +150,7 @@ impl Links {
         match view {
             View::Preview => files::preview(&visitor, &head, &key).await,
             View::Thumbnail(size) => files::thumbnail(&self.thumbnails, &visitor, &head, &key, size).await,
-            _ => files::download(&visitor, head, &key).await,
+            _ => files::download(&visitor, head, &key, request.download).await,
         }
     }
 

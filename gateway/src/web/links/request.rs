@@ -58,6 +58,8 @@ pub struct LinkRequest {
     /// The rest of the path, without the first slash.
     pub path: String,
     pub zip: bool,
+    /// A browser is to save the file, even if it could show it.
+    pub download: bool,
     /// Where this page of a folder begins.
     pub place: String,
 }
@@ -72,6 +74,7 @@ impl LinkRequest {
             secret: from_hex(secret)?,
             path: percent::decode(path)?,
             zip: parameter(head, "zip").is_some(),
+            download: parameter(head, "download").is_some(),
             place: parameter(head, "page").unwrap_or_default(),
         })
     }
