@@ -225,7 +225,9 @@ impl File {
         }
         file.policy = Some(info.policy.map(Policy::from));
         file.erasure = Some(info.policy.and_then(|policy| policy.erasure()).map(|code| code.to_string()));
-        file.lock = Some(info.lock.as_ref().map(|lock| {
+        // Half of a lock would pass for all of it.
+        let is_whole = !info.retention_hidden && !info.legal_hold_hidden;
+        file.lock = Some(info.lock.as_ref().filter(|_| is_whole).map(|lock| {
             let retention = lock.retention.unwrap_or_default();
             let until = dialect.optional_time(retention.until_unix_ms);
             Lock { mode: retention.mode().word(), until, legal_hold: lock.legal_hold }

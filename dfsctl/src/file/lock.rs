@@ -122,6 +122,9 @@ pub(crate) fn parse_rule(text: &str) -> Result<ObjectLock, String> {
 
 /// The lock of a version in words, for `dfsctl stat`.
 pub(crate) fn lock_text(info: &v1::FileInfo) -> Option<String> {
+    if info.retention_hidden || info.legal_hold_hidden {
+        return Some("hidden by a policy".to_owned());
+    }
     let lock = info.lock?;
     let retention = lock.retention.map(|retention| {
         format!("{} until {}", retention.mode().word(), format::time(retention.until_unix_ms))

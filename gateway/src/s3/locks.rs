@@ -102,7 +102,9 @@ pub fn error_of_cluster(error: DfsError, code: &'static str) -> S3Error {
 /// Writes the lock of an object into the headers of an answer.
 pub fn show(info: &FileInfo, answer: &mut HeaderMap) {
     let Some(lock) = info.lock else { return };
-    answer.insert(HOLD, HeaderValue::from_static(status(lock.legal_hold)));
+    if !info.legal_hold_hidden {
+        answer.insert(HOLD, HeaderValue::from_static(status(lock.legal_hold)));
+    }
     let Some(retention) = lock.retention else { return };
     let mode = name_of(retention.mode()).map(HeaderValue::from_static);
     let until = HeaderValue::from_str(&dates::iso(retention.until_unix_ms));

@@ -14,6 +14,8 @@ use crate::kv::KvRead;
 use crate::rows::RowError;
 
 const LISTEN: &str = "s3:ListenBucketNotification";
+/// The actions of [`hidden_lock_parts`].
+pub const LOCK_READS: [&str; 2] = ["s3:GetObjectRetention", "s3:GetObjectLegalHold"];
 
 /// Refuses the action of this name if the bucket's policy, or a policy of the caller, denies it. It does not ask what allows it.
 pub fn require_not_denied(
@@ -23,6 +25,22 @@ pub fn require_not_denied(
     name: &str,
 ) -> Result<(), DfsError> {
     denial(kv, viewer, &IamRequest::named(target, name))?.map_or(Ok(()), Err)
+}
+
+/// Whether a Deny hides the retention and the legal hold of this version, which otherwise come with the right to read it.
+pub fn hidden_lock_parts(
+    kv: &dyn KvRead,
+    viewer: &Viewer,
+    target: Target<'_>,
+) -> Result<[bool; 2], DfsError> {
+    let mut hidden = [false; 2];
+    if target.bucket.object_lock.is_some() && viewer.has_rules_in(target.bucket) {
+        for (is_hidden, name) in hidden.iter_mut().zip(LOCK_READS) {
+            *is_hidden =
+                viewer.ticket_denies(name) || denial(kv, viewer, &IamRequest::named(target, name))?.is_some();
+        }
+    }
+    Ok(hidden)
 }
 
 /// Why a request that is otherwise allowed is denied.

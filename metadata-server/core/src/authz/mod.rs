@@ -45,7 +45,7 @@ mod tags;
 mod viewer;
 mod visibility;
 
-pub use denies::require_not_denied;
+pub use denies::{LOCK_READS, hidden_lock_parts, require_not_denied};
 use dfs_proto::v1;
 pub use dfs_types::{Action, Actions};
 use dfs_types::{DfsError, ErrorCode, PrincipalId};

@@ -58,6 +58,14 @@ impl TicketScope {
         self
     }
 
+    /// The same with an action on its key that the session policy denies.
+    pub fn with_denied_action(mut self, action: &str) -> Self {
+        if let Some(place) = Arc::make_mut(&mut self.0).places.first_mut() {
+            place.denied_actions.push(action.to_owned());
+        }
+        self
+    }
+
     pub(super) fn is_narrowed(&self) -> bool {
         self.0.places.iter().any(|place| place.narrowed)
     }
@@ -248,6 +256,12 @@ impl Viewer {
     pub(super) fn ticket_action(&self) -> Option<&str> {
         let place = self.scope.as_ref()?.0.places.first()?;
         Some(place.iam_action.as_str()).filter(|action| !action.is_empty())
+    }
+
+    /// See `denied_actions` of [`v1::ScopePlace`].
+    pub(super) fn ticket_denies(&self, action: &str) -> bool {
+        let place = self.scope.as_ref().and_then(|scope| scope.0.places.first());
+        place.is_some_and(|place| place.denied_actions.iter().any(|name| name == action))
     }
 
     /// See `deniable_actions` of [`v1::ScopePlace`]. An empty key is the bucket itself.

@@ -165,7 +165,7 @@ impl Session {
             let succession = Some(query::succession(view, &found, version.version, next)?);
             next = Some(version.version);
             let sealed = version.row.as_ref().map_or(&[][..], |row| &row.sealed_etag[..]);
-            let info = history_info(version, position);
+            let info = self.without_hidden_lock(view, version, history_info(version, position))?;
             let owner_name = if hides_users { String::new() } else { names.of(&info.owner)? };
             versions.push(v1::FileInfo { etag: etags.open(sealed)?, succession, owner_name, ..info });
         }

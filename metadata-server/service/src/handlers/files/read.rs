@@ -10,7 +10,7 @@ use chunk_format::root::open_root;
 use dfs_proto::{serials, v1};
 use dfs_types::limits::MAX_PLAN_CHUNKS;
 use dfs_types::{ChunkId, DfsError, ErrorCode, NodeId, RealmId, Secret, UploadId};
-use metadata_core::authz::{Action, Authorized};
+use metadata_core::authz::{Action, Authorized, Target, hidden_lock_parts};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, ChunkView, FileView, Window};
 use replica_manager::node_registry::read_load::ChunkToRead;
@@ -97,6 +97,22 @@ impl Session {
         self.info_with_key(kv, found, position, opened.as_ref())
     }
 
+    /// Leaves out the parts of the lock that a Deny keeps from the caller.
+    pub(super) fn without_hidden_lock(
+        &self,
+        kv: &dyn KvRead,
+        found: &FileView,
+        mut info: v1::FileInfo,
+    ) -> Result<v1::FileInfo, DfsError> {
+        let target = Target { version: found.row.as_ref(), ..Target::file(&found.bucket, &found.file.key) };
+        [info.retention_hidden, info.legal_hold_hidden] = hidden_lock_parts(kv, self.viewer()?, target)?;
+        let shown = info.lock.map(|lock| v1::Lock {
+            retention: lock.retention.filter(|_| !info.retention_hidden),
+            legal_hold: lock.legal_hold && !info.legal_hold_hidden,
+        });
+        Ok(v1::FileInfo { lock: shown.filter(|lock| *lock != v1::Lock::default()), ..info })
+    }
+
     /// Unwraps the key of the bucket once, for both the key of the version and its ETag.
     fn open_version(
         &self,
@@ -122,7 +138,7 @@ impl Session {
         position: u64,
         opened: Option<&OpenedVersion>,
     ) -> Result<v1::FileInfo, DfsError> {
-        let mut info = clear_info(found, position);
+        let mut info = self.without_hidden_lock(kv, found, clear_info(found, position))?;
         if !self.viewer()?.is_stranger() && !self.viewer()?.has_link() {
             info.owner_name = name_of(kv, &info.owner)?;
         }

@@ -10,7 +10,9 @@ use dfs_proto::v1::admit_request::Shown;
 use dfs_types::limits::MAX_SESSION_POLICY_BYTES;
 use dfs_types::{DfsError, ErrorCode};
 use metadata_core::apply::{RELEASE_0_11, RELEASE_0_12, require_level};
-use metadata_core::authz::{SessionRequest, TicketScope, Viewer, session_denial, session_refusal};
+use metadata_core::authz::{
+    LOCK_READS, SessionRequest, TicketScope, Viewer, session_denial, session_refusal,
+};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use prost::Message as _;
@@ -132,6 +134,14 @@ impl TemporarySession {
         }
         if request.key.is_empty() {
             scope = scope.with_session_policy(policy);
+        } else {
+            for action in LOCK_READS {
+                let asked =
+                    SessionRequest { action, bucket: &request.bucket, key: &request.key, goes_on: false };
+                if session_denial(policy, &viewer, asked).is_some() {
+                    scope = scope.with_denied_action(action);
+                }
+            }
         }
         claims.scope = Some(scope.to_wire());
         Ok(())
