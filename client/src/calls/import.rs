@@ -4,6 +4,11 @@ use dfs_proto::v1;
 
 use crate::{Client, Result};
 
+fn import_request(bucket: &str, source: &str, take_over: bool) -> v1::OpenImportRequest {
+    let (bucket, import_source) = (bucket.to_owned(), source.to_owned());
+    v1::OpenImportRequest { bucket, import_source, take_over, ..Default::default() }
+}
+
 impl Client {
     /// Admin: until [`finish_import`](Self::finish_import), only this client's credential changes files in the bucket, and its
     /// lifecycle rules wait. `source` is a label. Calling it again changes nothing.
@@ -17,7 +22,7 @@ impl Client {
         source: &str,
         take_over: bool,
     ) -> Result<v1::CommitPosition> {
-        self.request_import(bucket, source, take_over, false).await
+        self.open_import_with(import_request(bucket, source, take_over)).await
     }
 
     /// Admin: like [`open_import`](Self::open_import), but from feature level 10 on it also opens a finished import again.
@@ -27,24 +32,16 @@ impl Client {
         source: &str,
         take_over: bool,
     ) -> Result<v1::CommitPosition> {
-        self.request_import(bucket, source, take_over, true).await
+        self.open_import_with(v1::OpenImportRequest {
+            reopen: true,
+            ..import_request(bucket, source, take_over)
+        })
+        .await
     }
 
-    async fn request_import(
-        &self,
-        bucket: &str,
-        source: &str,
-        take_over: bool,
-        reopen: bool,
-    ) -> Result<v1::CommitPosition> {
-        let build = |mutation| v1::OpenImportRequest {
-            mutation: Some(mutation),
-            bucket: bucket.to_owned(),
-            import_source: source.to_owned(),
-            take_over,
-            reopen,
-        };
-        self.change(build).await
+    /// Admin: like [`open_import`](Self::open_import), with all that the request can say.
+    pub async fn open_import_with(&self, request: v1::OpenImportRequest) -> Result<v1::CommitPosition> {
+        self.change(|mutation| v1::OpenImportRequest { mutation: Some(mutation), ..request.clone() }).await
     }
 
     /// Admin: ends the import of a bucket.

@@ -96,7 +96,7 @@ fn open(source: &str, take_over: bool) -> Kind {
         name: "photos".into(),
         source: source.into(),
         take_over,
-        reopen: false,
+        ..Default::default()
     })
 }
 

@@ -8,11 +8,11 @@ use dfs_types::ErrorCode;
 use super::ctx::{Ctx, OpResult, refuse};
 use crate::authz::Action;
 use crate::rights::Operation;
-use crate::rows;
 use crate::rows::buckets::Buckets;
 use crate::rows::heads::Heads;
+use crate::rows::{self, Tail};
 use crate::rules::buckets;
-use crate::rules::features::RELEASE_0_10;
+use crate::rules::features::{RELEASE_0_10, RELEASE_0_13};
 use crate::rules::forms::{self, Check};
 
 const MAX_SOURCE_BYTES: usize = 1024;
@@ -26,6 +26,12 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
     ctx.require(Operation::OpenImport)?;
     let (id, mut bucket) = buckets::by_name(ctx, &c.name, Action::Manage)?;
     let credential_id = ctx.credential().unwrap_or_default().to_vec().into();
+    let dropped_slashes = bucket.import.as_ref().is_some_and(|import| import.drops_slashes);
+    // A key that begins with a slash would be out of reach for S3.
+    let drops_slashes = dropped_slashes
+        || (c.drops_slashes
+            && ctx.feature_level()? >= RELEASE_0_13
+            && rows::first::<Heads>(ctx.kv(), &(id, Tail("/".to_owned())))?.is_none());
     let opened_unix_ms = match &bucket.import {
         None if rows::first::<Heads>(ctx.kv(), &id)?.is_some() => {
             let message =
@@ -56,13 +62,20 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::OpenImport) -> OpResult {
             );
             return refuse(ErrorCode::FailedPrecondition, message);
         }
+        Some(import) if drops_slashes != dropped_slashes => import.opened_unix_ms,
         Some(_) => return Ok(v1::CommandResult::default()),
     };
     let source = c.source.clone();
     // It tells the importer which versions have been in their users' hands.
     let finished_unix_ms = bucket.import.as_ref().map_or(0, |import| import.finished_unix_ms);
-    bucket.import =
-        Some(v1::BucketImport { credential_id, source, opened_unix_ms, finished_unix_ms, finished: false });
+    bucket.import = Some(v1::BucketImport {
+        credential_id,
+        source,
+        opened_unix_ms,
+        finished_unix_ms,
+        finished: false,
+        drops_slashes,
+    });
     bucket.position = ctx.position;
     ctx.put::<Buckets>(&id, &bucket);
     Ok(v1::CommandResult::default())

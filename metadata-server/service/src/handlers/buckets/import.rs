@@ -3,7 +3,7 @@
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketName, DfsError};
-use metadata_core::apply::{RELEASE_0_9, require_level};
+use metadata_core::apply::{RELEASE_0_9, RELEASE_0_13, require_level};
 use metadata_core::authz::BucketChange;
 
 use crate::pipeline::session::Session;
@@ -20,6 +20,7 @@ impl Session {
             source: request.import_source,
             take_over: request.take_over,
             reopen: request.reopen,
+            drops_slashes: request.drops_slashes && require_level(&self.local()?, RELEASE_0_13).is_ok(),
         };
         let result = self.propose(&request.mutation, Kind::OpenImport(open)).await?;
         Ok(v1::CommitPosition { position: result.position })
