@@ -152,12 +152,15 @@ impl<'r> Importer<'r> {
             }
             found => found?,
         };
-        let url = self.source.url();
-        if self.options.reopen {
-            client.reopen_import(bucket, &url, self.options.take_over).await?;
-        } else {
-            client.open_import(bucket, &url, self.options.take_over).await?;
-        }
+        let request = v1::OpenImportRequest {
+            mutation: None,
+            bucket: bucket.clone(),
+            import_source: self.source.url(),
+            take_over: self.options.take_over,
+            reopen: self.options.reopen,
+            drops_slashes: self.source.is_minio,
+        };
+        client.open_import_with(request).await?;
         // Also for a suspended source, whose versions would otherwise replace each other.
         if self.source.has_versions() && found.versioning() != Versioning::On {
             client
