@@ -34,6 +34,7 @@ pub mod scope;
 pub mod sigv2;
 pub mod sigv4;
 pub mod sigv4_keys;
+pub mod slashes;
 pub mod stored_headers;
 pub mod validity;
 pub mod xml;

@@ -40,7 +40,8 @@ struct Source {
 
 impl Source {
     async fn find(request: &Request) -> Result<Self, S3Error> {
-        let (path, version) = read(request.header(COPY_SOURCE).unwrap_or_default())?;
+        let source = request.caller.slashes.source(request.header(COPY_SOURCE).unwrap_or_default());
+        let (path, version) = read(&source)?;
         let bucket = path.split('/').nth(1).unwrap_or_default();
         request.check_owner("x-amz-source-expected-bucket-owner", bucket).await?;
         let names_version = version.is_some();

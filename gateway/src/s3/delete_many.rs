@@ -44,8 +44,11 @@ pub async fn delete(request: &Request, body: Body) -> Result<Response, S3Error> 
     let (client, bucket) = (request.client().clone(), request.address.bucket.clone());
     // The future of a delete is large, so each is made when it is its turn.
     let bypass = locks::bypasses(request.headers());
-    let deletes =
-        named.into_iter().map(move |named| delete_one(client.clone(), bucket.clone(), named, bypass));
+    let slashes = request.caller.slashes;
+    let deletes = named.into_iter().map(move |named| {
+        let path = format!("/{bucket}/{}", slashes.key(&named.key));
+        delete_one(client.clone(), bucket.clone(), path, named, bypass)
+    });
     let done: Vec<_> = stream::iter(deletes).buffered(DELETES).collect().await;
     if let Some(hidden) = hidden.filter(|_| done.iter().all(|(_, result)| result.is_err())) {
         return Err(hidden);
@@ -112,21 +115,22 @@ fn read(document: &Element) -> Result<Vec<Named>, S3Error> {
 async fn delete_one(
     client: Client,
     bucket: String,
+    path: String,
     named: Named,
     bypass_retention: bool,
 ) -> (Named, Result<Option<Deleted>, S3Error>) {
-    let done = try_delete(&client, &bucket, &named, bypass_retention).await;
+    let done = try_delete(&client, &bucket, path, &named, bypass_retention).await;
     (named, done)
 }
 
 async fn try_delete(
     client: &Client,
     bucket: &str,
+    path: String,
     named: &Named,
     bypass_retention: bool,
 ) -> Result<Option<Deleted>, S3Error> {
     let version = versions::to_delete(named.version.as_deref())?;
-    let path = format!("/{bucket}/{}", named.key);
     let now = match named.expected.is_anything() {
         true => None,
         false => find(client, bucket, &path, version).await?,

@@ -147,7 +147,8 @@ async fn serve(
         .ok_or_else(|| S3Error::new("InvalidURI", "Couldn't parse the specified URI."))?;
     let operation = route::operation(&head, &address, &query)?;
     *name = Some(route::label(operation));
-    let (caller, body) = match route::needs_one_call(operation) {
+    // Which key one with a leading slash stands for comes with the ticket.
+    let (caller, body) = match route::needs_one_call(operation) && !address.key.starts_with('/') {
         true => caller_of_one_call(gateway, &head, body).await?,
         false => (Box::pin(caller(gateway, &head)).await?, body),
     };

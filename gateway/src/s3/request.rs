@@ -48,9 +48,12 @@ impl Request {
         gateway: Arc<Gateway>,
         caller: Caller,
         mut head: Parts,
-        address: Address,
+        mut address: Address,
         query: Query,
     ) -> Self {
+        if caller.slashes.in_bucket {
+            address.key = caller.slashes.key(&address.key).into_owned();
+        }
         let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
         let is_empty = head.method == Method::PUT
             && head.headers.get(CONTENT_LENGTH).is_some_and(|length| length == "0");

@@ -29,6 +29,7 @@ use http::header::{REFERER, USER_AGENT};
 use http::request::Parts;
 use s3_protocol::canonical::{denied, not_signed, shown};
 use s3_protocol::operation::COPY_SOURCE;
+use s3_protocol::slashes::DroppedSlashes;
 use server_kit::request_id;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -48,6 +49,8 @@ pub struct Caller {
     pub user: Option<PrincipalId>,
     /// What the caller has signed of the body.
     pub body: BodySignature,
+    /// How the ticket reads the request's keys. Not known if what was signed goes along with the first call.
+    pub slashes: DroppedSlashes,
     /// The place of a request that goes to the cluster before anybody has proved whose it is.
     _place: Option<OwnedSemaphorePermit>,
 }
@@ -123,10 +126,9 @@ async fn admit(
     }
     let answer = gateway.client.admit(request).await?;
     let user = Some(proven(head, &answer, is_signed)?);
-    Ok((
-        Caller { client: gateway.client_for(head).acting_for(&answer.ticket)?, user, body, _place: None },
-        answer,
-    ))
+    let slashes = DroppedSlashes { in_bucket: answer.drops_slashes, in_source: answer.source_drops_slashes };
+    let client = gateway.client_for(head).acting_for(&answer.ticket)?;
+    Ok((Caller { client, user, body, slashes, _place: None }, answer))
 }
 
 fn is_signed(request: &AdmitRequest) -> bool {

@@ -60,7 +60,7 @@ pub async fn caller_of_one_call(
         transport::serve_for(&head.extensions, PrincipalId::EVERYONE);
         Some(PrincipalId::EVERYONE)
     };
-    Ok((Caller { client, user, body: signature, _place: place }, body))
+    Ok((Caller { client, user, body: signature, slashes: Default::default(), _place: place }, body))
 }
 
 impl Caller {

@@ -1,5 +1,5 @@
-//! Two bounds that no role, permission or policy lifts: an open import reserves the files of its bucket for one credential,
-//! and a credential with a key prefix reaches nothing outside of that folder.
+//! Bounds that no role, permission or policy lifts: an open import reserves the files of its bucket for one credential, a bucket
+//! from MinIO takes no key with a leading slash, and a credential with a key prefix reaches nothing outside of that folder.
 
 use dfs_types::{DfsError, Step};
 
@@ -19,7 +19,7 @@ pub(super) fn refusal(
     let lacks_slash = !prefix.is_empty()
         && !prefix.ends_with('/')
         && (viewer.has_ticket() || features::level(kv)? >= RELEASE_0_13);
-    Ok(by_import(viewer, request).or_else(|| match lacks_slash {
+    Ok(by_import(viewer, request).or_else(|| by_slash(request)).or_else(|| match lacks_slash {
         true => by_prefix(&format!("{prefix}/"), request),
         false => by_prefix(prefix, request),
     }))
@@ -38,6 +38,17 @@ fn by_import(viewer: &Viewer, request: AccessRequest<'_>) -> Option<DfsError> {
         denied(format!("bucket {name:?} is being imported, and is read-only"))
             .with_reason("import_open")
             .with_remedy(" until `dfsctl import finish`", [Step::new("finish_import", &[name])])
+    })
+}
+
+/// S3 would list such a key, and then read or delete its namesake without the slash.
+fn by_slash(request: AccessRequest<'_>) -> Option<DfsError> {
+    let AccessRequest::Target(target, S3Action::PutObject) = request else { return None };
+    (target.key.starts_with('/') && target.bucket.import.as_ref()?.drops_slashes).then(|| {
+        let name = &target.bucket.name;
+        denied(format!(
+            "bucket {name:?} was imported from MinIO, so no key begins with a slash: leave it out"
+        ))
     })
 }
 

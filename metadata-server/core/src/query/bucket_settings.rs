@@ -32,6 +32,11 @@ pub fn cors_by_name(kv: &dyn KvRead, name: &str) -> Result<Vec<v1::CorsRule>, Df
     }
 }
 
+/// Whether S3 requests for this bucket mean `a` by the key `/a`.
+pub fn drops_slashes(kv: &dyn KvRead, name: &str) -> Result<bool, DfsError> {
+    Ok(bucket_by_name(kv, name)?.and_then(|bucket| bucket.import).is_some_and(|import| import.drops_slashes))
+}
+
 /// The website of a bucket.
 pub fn website(kv: &dyn KvRead, bucket: Authorized<BucketId>) -> Result<Option<v1::Website>, DfsError> {
     Ok(rows::get::<Websites>(kv, &bucket)?.and_then(|row| row.website))

@@ -90,7 +90,7 @@ pub use audit::{
 };
 pub(crate) use backup::backup_leases;
 pub use backup::{ChunkPage, backup_records, chunk_page, records_backups, trash_held_from};
-pub use bucket_settings::{bucket_tags, cors, cors_by_name, served_website, website};
+pub use bucket_settings::{bucket_tags, cors, cors_by_name, drops_slashes, served_website, website};
 pub use bucket_shares::{Reader, Share};
 pub use bucket_versions::{ListedVersion, VersionsPage};
 pub use buckets::{BucketPage, bucket_rules, buckets_page, deleted_buckets_page, first_bucket_of};

@@ -12,6 +12,7 @@ use metadata_core::authz::{EVERYONE, TicketScope, Viewer};
 use metadata_core::kv::KvRead;
 use metadata_core::query;
 use s3_protocol::post_policy::{self, PostPolicy};
+use s3_protocol::slashes::DroppedSlashes;
 use s3_protocol::{S3Request, iam, scope, sigv2, sigv4};
 use zeroize::Zeroizing;
 
@@ -210,6 +211,9 @@ fn ticket(
     read: &S3Request,
     request: &v1::AdmitRequest,
 ) -> Result<Issued, NoTicket> {
+    // All that follows judges the keys that will be used.
+    let dropped = DroppedSlashes::of(read, |bucket| query::drops_slashes(kv, bucket))?;
+    let read = &*dropped.applied_to(read);
     let mut scope = scope::scope(read).ok_or(AdmitRefusal::Malformed)?;
     if viewer.has_policies()
         && let Some(action) = read.operation().and_then(iam::ticket_action)
@@ -239,6 +243,8 @@ fn ticket(
     let answer = v1::AdmitResponse {
         ticket: tickets::sign(kv, keyring, cluster, &claims, life_ms)?,
         principal_id: claims.principal_id.clone(),
+        drops_slashes: dropped.in_bucket,
+        source_drops_slashes: dropped.in_source,
         user: viewer.row().name.clone(),
         ..Default::default()
     };
