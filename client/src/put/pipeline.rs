@@ -79,6 +79,10 @@ impl Transfer<'_> {
             Ok(info) if !info.deleted => info.version,
             Ok(_) => 0,
             Err(error) if error.code == ErrorCode::NotFound => 0,
+            // A caller may write without the right to read.
+            Err(error) if matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::BucketNotFound) => {
+                return Ok(());
+            }
             Err(error) => return Err(error),
         };
         if current == wanted {

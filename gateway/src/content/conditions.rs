@@ -111,10 +111,18 @@ pub async fn for_write(client: &Client, path: &str, headers: &HeaderMap) -> Resu
     if headers.contains_key(UNCHANGED) && text(headers, UNCHANGED).and_then(dates::read_http).is_none() {
         return Err(Fault::malformed(format!("{UNCHANGED} must be a time such as {:?}", dates::http(0))));
     }
+    let wants_free_name = wanted.is_none() && unwanted.as_deref().is_some_and(|list| list.trim() == "*");
     let current = match client.stat(path).await {
         // A delete marker has a version too, but conditions are only about versions with content.
         Ok(info) => (!info.deleted).then_some(info),
         Err(error) if error.code == ErrorCode::NotFound => None,
+        // To write only if the name is free needs no right to read. The write says whether it is allowed.
+        Err(error)
+            if wants_free_name
+                && matches!(error.code, ErrorCode::PermissionDenied | ErrorCode::BucketNotFound) =>
+        {
+            None
+        }
         Err(error) => return Err(error.into()),
     };
     let holds = match &current {
