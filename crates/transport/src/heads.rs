@@ -51,13 +51,21 @@ pub(crate) struct Heads {
     length: u64,
     /// The body comes in chunks.
     chunked: bool,
+    /// How many heads have ended.
+    ended: u64,
 }
 
 impl Heads {
     /// For a connection on which both sides agreed on HTTP/2 or on HTTP/1.1.
     pub fn new(http2: bool) -> Self {
         let place = if http2 { Place::Rest } else { Place::Head };
-        Self { place, line: Vec::new(), last: 0, begun: false, length: 0, chunked: false }
+        Self { place, line: Vec::new(), last: 0, begun: false, length: 0, chunked: false, ended: 0 }
+    }
+
+    /// The number of the head that has begun and not ended. Empty lines between requests begin none.
+    pub fn unfinished(&self) -> Option<u64> {
+        let is_in_first_line = self.place == Place::Head && !matches!(self.line[..], [] | [b'\r']);
+        (self.begun || is_in_first_line).then_some(self.ended)
     }
 
     /// Looks at bytes that have just come. Returns the place of an LF that the parser must not see; after that it looks
@@ -155,6 +163,7 @@ impl Heads {
     fn head_ended(&mut self) {
         let length = std::mem::take(&mut self.length);
         self.begun = false;
+        self.ended += 1;
         self.place = match (self.chunked, length) {
             (true, _) => Place::Size,
             (false, 0) => Place::Head,
@@ -235,6 +244,22 @@ mod tests {
                 let all = format!("{head}{bad}");
                 assert_eq!(found(&all, piece), Some(all.len() - 1), "pieces of {piece}: {bad}");
             }
+        }
+    }
+
+    #[test]
+    fn a_head_is_unfinished_from_its_first_byte_to_its_last() {
+        let mut heads = Heads::new(false);
+        for (bytes, unfinished) in [
+            ("\r\n\r", None),
+            ("\nP", Some(0)),
+            ("UT / HTTP/1.1\r\ncontent-length: 2\r\n", Some(0)),
+            ("\r\na", None),
+            ("bGET / HTTP/1.1\r\n\r\nG", Some(2)),
+            ("ET / HTTP/1.1\r\ncontent-length: no\r\n", Some(2)),
+        ] {
+            heads.check(bytes.as_bytes());
+            assert_eq!(heads.unfinished(), unfinished, "{bytes:?}");
         }
     }
 

@@ -158,10 +158,8 @@ async fn serve_until(
 
 fn tuned_http1(options: &ServeOptions) -> http1::Builder {
     let mut builder = http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(Duration::from_millis(limits::HEADER_READ_DEADLINE_MS))
-        .max_buf_size(options.http1_buffer);
+    // hyper's deadline would count idle time too. The stream has one that begins with the head.
+    builder.header_read_timeout(None).max_buf_size(options.http1_buffer);
     builder
 }
 

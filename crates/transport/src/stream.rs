@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use dfs_types::limits::HEADER_READ_DEADLINE_MS;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::time::{Sleep, sleep};
 
@@ -31,6 +32,8 @@ pub struct PeerStream {
     info: PeerInfo,
     http2: bool,
     heads: Heads,
+    /// The number of the last head for whose rest we have waited, and its deadline.
+    slow_head: Option<(u64, Pin<Box<Sleep>>)>,
     /// After a head was refused: what the parser still gets to read instead.
     spoiled: Option<&'static [u8]>,
     connection: Arc<Connection>,
@@ -52,7 +55,16 @@ impl PeerStream {
         let info = PeerInfo { identity, certificate, remote };
         let http2 = socket.is_http2();
         let heads = Heads::new(http2);
-        Self { socket, info, http2, heads, spoiled: None, connection, farewell: Farewell::None }
+        Self {
+            socket,
+            info,
+            http2,
+            heads,
+            slow_head: None,
+            spoiled: None,
+            connection,
+            farewell: Farewell::None,
+        }
     }
 
     pub(crate) fn is_unix(&self) -> bool {
@@ -100,6 +112,14 @@ impl PeerStream {
         self.farewell = Farewell::Listen(most);
     }
 
+    /// Ready when an unfinished head has taken too long.
+    fn poll_head_deadline(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let Some(head) = self.heads.unfinished() else { return Poll::Pending };
+        self.slow_head.take_if(|(number, _)| *number != head);
+        let begin = || (head, Box::pin(sleep(Duration::from_millis(HEADER_READ_DEADLINE_MS))));
+        self.slow_head.get_or_insert_with(begin).1.as_mut().poll(cx)
+    }
+
     /// Ready when the peer has ended too, or its time is over.
     fn poll_farewell(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Farewell::Listen(most) = self.farewell {
@@ -136,8 +156,15 @@ impl AsyncRead for PeerStream {
         let this = &mut *self;
         let before = buffer.filled().len();
         if this.spoiled.is_none() {
-            ready!(this.connection.poll_may_read(cx));
-            ready!(Pin::new(&mut this.socket).poll_read(cx, buffer))?;
+            if this.connection.poll_may_read(cx).is_pending()
+                || Pin::new(&mut this.socket).poll_read(cx, buffer)?.is_pending()
+            {
+                ready!(this.poll_head_deadline(cx));
+                return Poll::Ready(Err(io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    "the head of a request is too slow",
+                )));
+            }
             this.connection.received(buffer.filled().len() - before);
             if let Some(at) = this.heads.check(&buffer.filled()[before..]) {
                 buffer.set_filled(before + at);
