@@ -24,9 +24,9 @@ use crate::telemetry::Operation;
 use crate::{Gateway, virtual_host};
 
 const BODY_TIMEOUT: Duration = Duration::from_secs(5);
-const UNSUPPORTED: &str = "this is Distribute, which of `mc admin` supports only user add, info, list and remove, policy create, \
-                           info, list, attach and detach, and user svcacct add and info. Use dfsctl for everything else: \
-                           see `dfsctl --help`";
+const UNSUPPORTED: &str = "this is Distribute, which of `mc admin` supports only user add, info, list, disable, enable and remove, \
+                           policy create, info, list, attach and detach, and user svcacct add, info, list and remove. Use \
+                           dfsctl for everything else: see `dfsctl --help`";
 
 /// The path could also name an object in a bucket `minio`. So the request must come from MinIO's admin library, or be signed
 /// without a region, as that library does.
@@ -85,7 +85,7 @@ async fn pass_on(gateway: &Gateway, request: Request) -> Result<Response, Fault>
     }
     let status = u16::try_from(answer.status).ok().and_then(|status| StatusCode::from_u16(status).ok());
     Ok(match status.unwrap_or(StatusCode::BAD_GATEWAY) {
-        StatusCode::OK => document(StatusCode::OK, answer.body.into()),
+        status if status.is_success() => document(status, answer.body.into()),
         status => error_document(status, &answer.code, &answer.message),
     })
 }

@@ -14,6 +14,7 @@ pub enum AdminCommand {
     UserInfo,
     ListUsers,
     RemoveUser,
+    SetUserStatus,
     /// `mc admin user info` asks for each group of the user.
     GroupInfo,
     CreatePolicy,
@@ -23,6 +24,10 @@ pub enum AdminCommand {
     DetachPolicy,
     AddServiceAccount,
     ServiceAccountInfo,
+    ListServiceAccounts,
+    /// The service accounts of several users.
+    ListAccessKeys,
+    RemoveServiceAccount,
 }
 
 impl AdminCommand {
@@ -33,6 +38,7 @@ impl AdminCommand {
             ("GET", "user-info") => Self::UserInfo,
             ("GET", "list-users") => Self::ListUsers,
             ("DELETE", "remove-user") => Self::RemoveUser,
+            ("PUT", "set-user-status") => Self::SetUserStatus,
             ("GET", "group") => Self::GroupInfo,
             ("PUT", "add-canned-policy") => Self::CreatePolicy,
             ("GET", "info-canned-policy") => Self::PolicyInfo,
@@ -41,6 +47,9 @@ impl AdminCommand {
             ("POST", "idp/builtin/policy/detach") => Self::DetachPolicy,
             ("PUT", "add-service-account") => Self::AddServiceAccount,
             ("GET", "info-service-account") => Self::ServiceAccountInfo,
+            ("GET", "list-service-accounts") => Self::ListServiceAccounts,
+            ("GET", "list-access-keys-bulk") => Self::ListAccessKeys,
+            ("DELETE", "delete-service-account") => Self::RemoveServiceAccount,
             _ => return None,
         })
     }
@@ -54,6 +63,8 @@ impl AdminCommand {
                 | Self::PolicyInfo
                 | Self::ListPolicies
                 | Self::ServiceAccountInfo
+                | Self::ListServiceAccounts
+                | Self::ListAccessKeys
         )
     }
 }

@@ -104,13 +104,17 @@ impl Operations {
         let request = v1::MinioAdminRequest::decode(payload.clone())
             .map_err(|_| DfsError::new(ErrorCode::InvalidArgument, "the question does not decode"))?;
         let response = match self.run_minio_admin(request, deadline).await {
-            Ok(body) => v1::MinioAdminResponse { status: 200, body: body.into(), ..Default::default() },
+            Ok(response) => response,
             Err(failure) => failure.into_response()?,
         };
         Ok(response.encode_to_vec().into())
     }
 
-    async fn run_minio_admin(&self, request: v1::MinioAdminRequest, deadline: Instant) -> Outcome<Vec<u8>> {
+    async fn run_minio_admin(
+        &self,
+        request: v1::MinioAdminRequest,
+        deadline: Instant,
+    ) -> Outcome<v1::MinioAdminResponse> {
         let parts = &self.parts.users.minio_admin;
         let shown = request.signature.as_ref().ok_or(AdmitRefusal::Malformed)?;
         let queue = if signature::asks_to_read(shown) { &parts.reads } else { &parts.changes };
@@ -134,7 +138,9 @@ impl Operations {
         if body.len() > MAX_RESPONSE_BYTES {
             return Err(outcome::too_long());
         }
-        Ok(body)
+        // mc takes any other status for a failure.
+        let status = if context.signed.command == AdminCommand::RemoveServiceAccount { 204 } else { 200 };
+        Ok(v1::MinioAdminResponse { status, body: body.into(), ..Default::default() })
     }
 }
 
@@ -157,6 +163,7 @@ impl AdminContext<'_> {
             AdminCommand::UserInfo => self.user_info().map(plain),
             AdminCommand::ListUsers => self.seal(&self.list_users()?),
             AdminCommand::RemoveUser => self.remove_user().await.map(nothing),
+            AdminCommand::SetUserStatus => self.set_user_status().await.map(nothing),
             AdminCommand::GroupInfo => self.group_info().map(plain),
             AdminCommand::CreatePolicy => self.create_policy().await.map(nothing),
             AdminCommand::PolicyInfo => self.policy_info().map(plain),
@@ -165,6 +172,9 @@ impl AdminContext<'_> {
             AdminCommand::DetachPolicy => self.seal(&self.attach_policies(false).await?),
             AdminCommand::AddServiceAccount => self.seal(&self.add_service_account().await?),
             AdminCommand::ServiceAccountInfo => self.seal(&self.service_account_info()?),
+            AdminCommand::ListServiceAccounts => self.seal(&self.list_service_accounts()?),
+            AdminCommand::ListAccessKeys => self.seal(&self.list_access_keys()?),
+            AdminCommand::RemoveServiceAccount => self.remove_service_account().await.map(nothing),
         }
     }
 

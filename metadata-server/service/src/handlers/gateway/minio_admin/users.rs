@@ -231,6 +231,17 @@ impl AdminContext<'_> {
         Ok(())
     }
 
+    /// The service accounts of a disabled user stop working too.
+    pub(super) async fn set_user_status(&self) -> Outcome<()> {
+        let user = self.user(self.parameter("accessKey")?)?;
+        let disabled = match self.parameter("status")? {
+            "enabled" => false,
+            "disabled" => true,
+            _ => return Err(invalid("the status of a user is enabled or disabled")),
+        };
+        Ok(self.set_disabled(&user.name, user.disabled, disabled).await?)
+    }
+
     pub(super) async fn remove_user(&self) -> Outcome<()> {
         let name = self.user(self.parameter("accessKey")?)?.name;
         self.change(|mutation| v1::RemovePrincipalRequest { mutation, name }).await?;
