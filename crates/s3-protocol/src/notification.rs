@@ -1,10 +1,16 @@
 //! The names of S3's events, and which of them a rule of a webhook or of MinIO's listen API asks for.
 
+use std::collections::BTreeSet;
+
 use dfs_proto::v1::{
     FileChange, FileChangeCause as Cause, FileChangeKind as Kind, NotificationRule, ObjectEvent,
     ObjectEventKind as Event,
 };
 
+use crate::minio_policy::matches;
+
+/// In a prefix or a suffix, as at MinIO.
+pub const WILDCARDS: [char; 2] = ['*', '?'];
 const PUT: &str = "s3:ObjectCreated:Put";
 const AWS_NAMES: &[(Event, &str)] = &[
     (Event::Put, PUT),
@@ -83,7 +89,12 @@ impl EventFilter {
     /// The kind and the name under which the rule asks for this event, if it does.
     pub fn select(&self, event: &ObjectEvent) -> Option<(Event, &'static str)> {
         let (rule, key) = (&self.rule, &event.version.as_ref()?.key);
-        if !key.starts_with(&rule.prefix) || !key.ends_with(&rule.suffix) {
+        let (prefix, suffix) = (&rule.prefix, &rule.suffix);
+        let begins =
+            key.starts_with(prefix) || (prefix.contains(WILDCARDS) && matches(&format!("{prefix}*"), key));
+        let ends =
+            || key.ends_with(suffix) || (suffix.contains(WILDCARDS) && matches(&format!("*{suffix}"), key));
+        if !(begins && ends()) {
             return None;
         }
         let kind = if self.by_former_kind { event.former_kind() } else { event.kind() };
@@ -116,6 +127,18 @@ pub fn check_event(pattern: &str) -> Result<(), String> {
         let names = names().collect::<Vec<_>>().join(", ");
         Err(format!("there is no event {pattern:?}: use one of {names}, or * as its last part"))
     }
+}
+
+/// Leaves out each rule that only repeats an earlier one. One with an id of its own stays.
+pub fn without_repetitions(rules: Vec<NotificationRule>) -> Vec<NotificationRule> {
+    let mut seen = BTreeSet::new();
+    let is_new = |rule: &NotificationRule| {
+        let arn = if rule.arn.is_empty() { arn_of_target(&rule.target) } else { rule.arn.clone() };
+        let events: BTreeSet<_> = rule.events.iter().cloned().collect();
+        seen.insert((rule.target.clone(), arn, events, rule.prefix.clone(), rule.suffix.clone()))
+            || !rule.id.is_empty()
+    };
+    rules.into_iter().filter(is_new).collect()
 }
 
 /// The target that `arn:PARTITION:sqs:REGION:TARGET:webhook` names, which is MinIO's form.
@@ -171,6 +194,23 @@ mod tests {
         let post = "s3:ObjectCreated:Post";
         assert_eq!(selected(&[PUT, post], false, Event::Post, Event::Put), Some(post));
         assert_eq!(selected(&["s3:ObjectCreated:*"], false, Event::Post, Event::Put), Some(post));
+    }
+
+    #[test]
+    fn a_filter_can_have_wildcards() {
+        for (prefix, suffix, key, fires) in [
+            ("", "*.jpg", "in/a.jpg", true),
+            ("", "*.jpg", "a.jpg.txt", false),
+            ("in/*", ".jp?g", "in/a.jpeg", true),
+            ("*/raw/", "", "a/raw/b", true),
+            ("*/raw/", "", "raw/b", false),
+        ] {
+            let (events, prefix, suffix) = (vec![PUT.to_owned()], prefix.to_owned(), suffix.to_owned());
+            let filter =
+                EventFilter::new(NotificationRule { events, prefix, suffix, ..Default::default() }, true);
+            let change = FileChange { kind: Kind::Put.into(), key: key.into(), ..Default::default() };
+            assert_eq!(filter.select(&event_of(change)).is_some(), fires, "{:?} {key}", filter.rule);
+        }
     }
 
     #[test]

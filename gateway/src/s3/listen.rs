@@ -5,9 +5,10 @@ use std::time::Duration;
 use axum::response::Response;
 use dfs_client::v1::NotificationRule;
 use dfs_types::PrincipalId;
+use dfs_types::limits::MAX_KEY_BYTES;
 use futures::{StreamExt as _, future};
 use s3_protocol::event_record::{RecordFormat, record};
-use s3_protocol::notification::{EventFilter, check_event, event_of};
+use s3_protocol::notification::{EventFilter, WILDCARDS, check_event, event_of};
 use serde_json::json;
 
 use super::error::S3Error;
@@ -25,17 +26,25 @@ pub async fn listen(request: &Request) -> Result<Response, S3Error> {
     if events.is_empty() {
         return Err(S3Error::new("InvalidArgument", refusal));
     }
+    let [prefix, suffix] = ["prefix", "suffix"].map(|name| request.asked(name).unwrap_or_default());
+    if prefix.len().max(suffix.len()) > MAX_KEY_BYTES {
+        return Err(S3Error::new(
+            "InvalidArgument",
+            format!("a prefix or suffix has at most {MAX_KEY_BYTES} bytes"),
+        ));
+    }
     let rule = NotificationRule {
         events,
-        suffix: request.asked("suffix").unwrap_or_default().to_owned(),
+        prefix: prefix.to_owned(),
+        suffix: suffix.to_owned(),
         ..Default::default()
     };
     let filter = EventFilter::new(rule, true);
     let usual = WATCHER_HEARTBEAT.as_secs() as u32;
     let heartbeat = Duration::from_secs(request.number("ping", usual, usual)?.max(1).into());
     let bucket = request.address.bucket.clone();
-    let watcher =
-        request.client().watch(&bucket, request.asked("prefix").unwrap_or_default(), None).with_events();
+    let start = prefix.split(WILDCARDS).next().unwrap_or_default();
+    let watcher = request.client().watch(&bucket, start, None).with_events();
     let user = request.caller.user.unwrap_or(PrincipalId::EVERYONE);
     let pages = request.gateway.watchers.follow(user, watcher, heartbeat).await?;
     // The protocol has no errors. The client connects again, and is refused then.

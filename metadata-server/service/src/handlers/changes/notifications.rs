@@ -5,7 +5,7 @@ use dfs_proto::v1::command::Kind;
 use dfs_types::{BucketName, DfsError, ErrorCode};
 use metadata_core::authz::BucketChange;
 use metadata_core::query;
-use s3_protocol::notification::check_event;
+use s3_protocol::notification::{check_event, without_repetitions};
 
 use crate::pipeline::session::Session;
 
@@ -49,8 +49,8 @@ impl Session {
             }
             rule.events.iter().try_for_each(|event| check_event(event)).map_err(invalid)?;
         }
-        let kind =
-            Kind::SetNotifications(v1::SetNotifications { name: name.to_string(), rules: request.rules });
+        let rules = without_repetitions(request.rules);
+        let kind = Kind::SetNotifications(v1::SetNotifications { name: name.to_string(), rules });
         Ok(v1::CommitPosition { position: self.propose(&request.mutation, kind).await?.position })
     }
 }
