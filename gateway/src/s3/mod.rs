@@ -9,6 +9,7 @@
 //! - [`access`]: access lists and policies. [`tagging`]: tags of objects and buckets. [`cors`]: which web pages may use a
 //!   bucket. `website`: its configuration as a static website.
 //! - [`absent`]: what S3 can set and we cannot. [`refused`]: headers and elements that ask for such things.
+//!   `misplaced`: headers that count only for other operations.
 //! - [`versioning`]: whether a bucket keeps all versions. [`list_versions`]: lists them. [`versions`]: how they are named.
 //! - [`locks`]: versions that nobody may delete yet. [`lifecycle`]: what a bucket deletes by itself.
 //! - `notifications`: which changes go to webhooks. `listen`: MinIO's API for watching a bucket.
@@ -37,6 +38,7 @@ pub mod list_multiparts;
 pub mod list_versions;
 mod listen;
 pub mod locks;
+mod misplaced;
 pub mod multipart;
 mod notifications;
 pub mod objects;
@@ -167,6 +169,7 @@ async fn serve(
 async fn check_and_run(operation: Operation, request: &Request, body: Body) -> Result<Response, S3Error> {
     refused::check(&request.head.method, request.headers())?;
     refused::check_minio_extensions(operation, request.headers())?;
+    misplaced::check(operation, &request.head)?;
     locks::check(operation, request.headers())?;
     request.check_owner("x-amz-expected-bucket-owner", &request.address.bucket).await?;
     let mut answer = run_boxed(operation, request, body).await?;

@@ -309,11 +309,6 @@ impl Deletion {
 /// DELETE of an object.
 pub async fn delete(request: &Request) -> Result<Response, S3Error> {
     let header = |name: &str| request.headers().get(name).map(signed::text);
-    if header(conditions::UNCHANGED).is_some() {
-        let message =
-            "a delete knows if-match and x-amz-if-match-last-modified-time, and not if-unmodified-since";
-        return Err(S3Error::new("NotImplemented", message));
-    }
     let expected = Expected {
         etag: header("if-match"),
         time: header("x-amz-if-match-last-modified-time"),

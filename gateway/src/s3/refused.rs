@@ -170,6 +170,9 @@ pub fn check_minio_extensions(operation: Operation, headers: &HeaderMap) -> Resu
             "deleting a prefix in one request (mc rm --purge) is not supported: list the versions and delete them, \
              as mc rm --recursive --versions does",
         ),
+        Operation::GetObject | Operation::HeadObject | Operation::ListObjectsV2 => {
+            ("x-minio-extract", "the server does not look into ZIP archives (mc --zip): download the archive")
+        }
         _ => return Ok(()),
     };
     match headers.get_all(name).iter().any(|value| is_one_of(value, &["true", "t", "1"])) {
