@@ -2,6 +2,7 @@
 
 mod access;
 mod access_level;
+mod ambiguous_values;
 mod apikey;
 mod audit;
 mod bench;
@@ -40,7 +41,6 @@ mod rule_file;
 mod s3key;
 mod shell;
 mod status;
-mod time_warnings;
 mod upload;
 mod user;
 
@@ -227,8 +227,12 @@ fn main() -> ExitCode {
     table::use_colour(cli.color.wanted());
     let timeout = cli.timeout.map(std::time::Duration::from_secs);
     let context = Context::new(cli.config, cli.context, timeout, Output::new(cli.output, cli.quiet));
-    for warning in time_warnings::of(&command, &matches, SystemClock::new().unix_millis()) {
-        Output::new(cli.output, cli.quiet && !time_warnings::outlasts_quiet(&warning)).warning(warning);
+    match ambiguous_values::check(&command, &matches, SystemClock::new().unix_millis()) {
+        Ok(warnings) => warnings.into_iter().for_each(|warning| context.output.warning(warning)),
+        Err(error) => {
+            context.output.error(&error);
+            return Exit::Usage.code().into();
+        }
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,

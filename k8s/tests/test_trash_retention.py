@@ -1,4 +1,4 @@
-"""`keep: 30` is 30 seconds, and the chart did not say so."""
+"""`keep: 30` was 30 seconds, and purged the trash of one who meant days."""
 
 import json
 import unittest
@@ -22,22 +22,20 @@ def buckets_of_jobs(*flags):
 
 
 class TrashRetention(unittest.TestCase):
-    def test_the_notes_warn_of_a_number_without_a_unit(self):
+    def test_a_number_without_a_unit_is_refused(self):
         for value in (30, "30", " 30 "):
             for flags, owner in (
                 (bucket(keep=value), "the bucket photos"),
                 ((*bucket(keep=value), "--set", "mode=standalone"), "the bucket photos"),
                 (volumes(keep=value), "csi.storageClass.parameters"),
             ):
-                said = notes(*flags)
-                self.assertIn(f"WARNING: keep: 30 of {owner} means 30 seconds", said)
-                self.assertIn("trashRetention: 30d", said)
+                self.assertIn(f"keep of {owner} needs a unit: write 30d", helm("dfs", *flags).stderr)
 
-    def test_the_notes_warn_of_minutes_that_may_be_months(self):
+    def test_minutes_that_may_be_months_are_refused(self):
         for key in ("keep", "trashRetention"):
-            self.assertIn("means 6 minutes", notes(*bucket(**{key: "6m"})))
+            self.assertIn("write 6months", helm("dfs", *bucket(**{key: "6m"})).stderr)
 
-    def test_clear_values_get_no_warning(self):
+    def test_clear_values_pass(self):
         for value in (0, "0", "30s", "7d", "6min", "1h30m"):
             self.assertNotIn("WARNING", notes(*bucket(keep=value), *volumes(trashRetention=value)), value)
 

@@ -91,7 +91,6 @@ fn is_dropped(key: &v1::S3KeyInfo, specs: &[S3KeySpec]) -> bool {
 }
 
 async fn bucket(job: &mut Job, client: &Client, spec: &BucketSpec) -> Result<(), CliError> {
-    job.report.warnings.extend(spec.retention_warning());
     match client.bucket(&spec.name).await {
         Ok(bucket) => {
             if let Some(options) = differences(spec, Some(&bucket))? {

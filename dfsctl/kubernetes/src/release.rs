@@ -202,19 +202,16 @@ impl BucketSpec {
         code.transpose().map_err(|error| self.invalid(error))
     }
 
+    /// Refuses a retention that may be meant much longer than it would be read.
     pub fn keep_ms(&self) -> Result<Option<u64>, CliError> {
-        self.keep.as_deref().map(format::parse_duration_ms).transpose().map_err(|error| self.invalid(error))
-    }
-
-    /// For the job's log. Argo CD and Flux do not show the chart's notes, which warn too.
-    pub fn retention_warning(&self) -> Option<String> {
-        let given = self.keep.as_deref()?.trim();
-        let reading = if is_bare_number(given) && self.keep_ms().ok()? != Some(0) {
-            format!("is {given} seconds: for days write `trashRetention: {given}d`")
-        } else {
-            minutes_warning(given)?
-        };
-        Some(format!("the trash retention of the bucket {} {reading}", self.name))
+        let Some(given) = self.keep.as_deref().map(str::trim) else { return Ok(None) };
+        let ms = format::parse_duration_ms(given).map_err(|error| self.invalid(error))?;
+        let no_unit =
+            (is_bare_number(given) && ms > 0).then(|| format!("needs a unit: write {given}d or {given}s"));
+        match no_unit.or_else(|| minutes_warning(given)) {
+            Some(why) => Err(self.invalid(format!("the trash retention {given} {why}"))),
+            None => Ok(Some(ms)),
+        }
     }
 
     fn invalid(&self, why: impl std::fmt::Display) -> CliError {
@@ -300,11 +297,10 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_retention_that_may_be_meant_otherwise_gets_a_warning() {
-        let warning =
-            |keep: &str| BucketSpec { keep: Some(keep.into()), ..Default::default() }.retention_warning();
-        assert!(warning("30").unwrap().contains("is 30 seconds"));
-        assert!(warning("6m").unwrap().contains("6 minutes"));
-        assert_eq!(["0", "30s", "7d"].map(warning), [None, None, None]);
+    fn a_retention_that_may_be_meant_otherwise_is_refused() {
+        let read = |keep: &str| BucketSpec { keep: Some(keep.into()), ..Default::default() }.keep_ms();
+        assert!(read("30").unwrap_err().message.contains("30d"));
+        assert!(read("6m").unwrap_err().message.contains("6months"));
+        assert_eq!(["0", "30s", "6min"].map(|keep| read(keep).unwrap()), [0, 30_000, 360_000].map(Some));
     }
 }

@@ -59,34 +59,19 @@ async fn a_terminal_gets_the_plan_and_time_to_cancel() {
 
 /// `bucket set --keep 3`, meant as three versions or days, at once emptied the trash after three seconds.
 #[tokio::test]
-async fn a_trash_retention_without_a_unit_leaves_time_to_cancel() {
+async fn an_ambiguous_trash_retention_is_refused() {
     let shell = Shell::new().await;
     for (verb, flag) in [("set", "--keep"), ("set", "--trash-retention"), ("create", "--trash-retention")] {
-        let (code, shown) = on_terminal(&shell, &["bucket", verb, "photos", flag, "3"]).await;
-        assert_eq!(code, Some(130), "{verb} {flag}: {shown}");
-        let plan = if verb == "set" { "of photos after 3 seconds" } else { "files for 3 seconds" };
-        assert!(shown.contains(plan) && shown.contains("--keep-versions"), "{shown}");
-        assert_eq!(shown.contains("cannot be undone"), verb == "set", "{shown}");
-
-        let (code, shown) = on_terminal(&shell, &["bucket", verb, "photos", flag, "6m"]).await;
-        assert_eq!(code, Some(130), "{verb} {flag}: {shown}");
-        assert!(shown.contains("`m` means minutes"), "{shown}");
+        for (value, advice) in [("3", "3d"), ("6m", "6months")] {
+            let said = shell.fails(2, &["bucket", verb, "photos", flag, value, "--yes", "--quiet"]).await;
+            assert!(said.contains(advice), "{said}");
+        }
     }
     shell.fails(3, &["bucket", "show", "photos"]).await;
 
-    for options in [
-        "create photos --keep 3 --yes",
-        "set photos --keep 3s",
-        "set photos --keep 6min",
-        "set photos --keep 0",
-    ] {
+    for options in ["create photos --keep 3s --yes", "set photos --keep 6min", "set photos --keep 0"] {
         let args: Vec<&str> = ["bucket"].into_iter().chain(options.split(' ')).collect();
         let (code, shown) = on_terminal(&shell, &args).await;
         assert_eq!(code, Some(0), "{options}: {shown}");
     }
-    let said = shell.fails(0, &["bucket", "set", "photos", "--keep", "3"]).await;
-    assert!(
-        said.contains("warning: --trash-retention 3 means 3 seconds") && !said.contains("Ctrl-C"),
-        "{said}"
-    );
 }

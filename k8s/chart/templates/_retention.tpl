@@ -19,35 +19,20 @@
 {{ toJson $owners }}
 {{- end }}
 
-{{/* ROOT. It renders nothing. Released values may have a number of seconds under keep, so that only gets a warning. */}}
+{{/* ROOT. It renders nothing. A retention that is read shorter than it was meant purges files. */}}
 {{- define "dfs.retention.validate" -}}
 {{- range $owner, $settings := include "dfs.retention.owners" . | fromJson -}}
-{{- if hasKey $settings "trashRetention" -}}
-{{- if hasKey $settings "keep" -}}
+{{- if and (hasKey $settings "trashRetention") (hasKey $settings "keep") -}}
 {{- fail (printf "keep and trashRetention of %s are the same setting: give only trashRetention" $owner) -}}
 {{- end -}}
-{{- $value := include "dfs.text" $settings.trashRetention | trim -}}
-{{- if regexMatch "^0*[1-9][0-9]*$" $value -}}
-{{- fail (printf "trashRetention of %s needs a unit: write %sd for days, or %ss for seconds" $owner $value $value) -}}
-{{- end -}}
-{{- end -}}
-{{- end -}}
-{{- end }}
-
-{{/* ROOT. Paragraphs for the notes. */}}
-{{- define "dfs.retention.warnings" -}}
-{{- range $owner, $settings := include "dfs.retention.owners" . | fromJson -}}
 {{- range $key, $given := pick $settings "keep" "trashRetention" -}}
 {{- $value := include "dfs.text" $given | trim -}}
-{{- $count := regexFind "^[0-9]+" $value -}}
-{{- if regexMatch "^0*[1-9][0-9]* *m?$" $value }}
-{{- $isMinutes := hasSuffix "m" $value }}
-
-WARNING: {{ $key }}: {{ $value }} of {{ $owner }} means {{ $count }} {{ ternary "minutes" "seconds" $isMinutes }}. After that time, deleted and overwritten files are gone for good.
-  Write trashRetention: {{ $count }}{{ ternary "months for months" "d for days" $isMinutes }} in its place, or trashRetention: {{ $count }}{{ ternary "min" "s" $isMinutes }} if this is what you mean.
-{{- if hasPrefix "csi." $owner }}
-  Delete the StorageClass before that upgrade: its volumes stay. Change their buckets with `dfsctl bucket set --trash-retention`.
-{{- end }}
+{{- $count := regexFind "^[0-9.]+" $value -}}
+{{- $class := ternary ". Delete the StorageClass before you change it: its volumes stay" "" (hasPrefix "csi." $owner) -}}
+{{- if regexMatch "^0*[1-9][0-9]*$" $value -}}
+{{- fail (printf "%s of %s needs a unit: write %sd for days, or %ss for seconds%s" $key $owner $value $value $class) -}}
+{{- else if regexMatch "^[0-9.]*[1-9][0-9.]* *[mM]$" $value -}}
+{{- fail (printf "%s of %s is ambiguous: write %smonths, or %smin for minutes%s" $key $owner $count $count $class) -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}
