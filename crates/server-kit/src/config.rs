@@ -251,8 +251,13 @@ pub fn misspelt<F: CommandFactory>(names: impl Iterator<Item = String>) -> BTree
         command.get_arguments().map(|argument| env_of(argument.get_id().as_str())).collect();
     names
         .filter(|name| name.starts_with(ENV_PREFIX) && !known.contains(name))
-        .filter_map(|name| nearest::within(&name, &known, MISSPELT_EDITS).map(|meant| (name, meant)))
+        .filter_map(|name| meant_variable(&name, &known).map(|meant| (name, meant)))
         .collect()
+}
+
+/// The known variable of which this one looks like a misspelling.
+pub fn meant_variable(name: &str, known: &BTreeSet<String>) -> Option<String> {
+    nearest::within(name, known, MISSPELT_EDITS)
 }
 
 /// The command line with `--name=value` put in front for every flag that only the environment
