@@ -213,19 +213,20 @@ fn folders_around(kv: &dyn KvRead, files: &[NamedFile]) -> Result<Vec<Numbered>,
     }
     let mut folders = BTreeMap::<u64, v1::PublicationRow>::new();
     for (bucket, prefix) in prefixes {
-        folders.extend(folders_below(kv, bucket, prefix)?);
+        folders.extend(folders_below(kv, bucket, prefix, usize::MAX)?.unwrap_or_default());
     }
     Ok(folders.into_iter().rev().collect())
 }
 
-/// The complete folders whose entries in the index by key begin with `prefix`.
+/// The complete folders whose entries in the index by key begin with `prefix`. None: there are more than `most_entries` such entries.
 pub(super) fn folders_below(
     kv: &dyn KvRead,
     bucket: BucketId,
     prefix: String,
-) -> Result<Vec<Numbered>, RowError> {
+    most_entries: usize,
+) -> Result<Option<Vec<Numbered>>, RowError> {
     let (prefix, mut after, mut folders) = ((bucket, Tail(prefix)), None, Vec::new());
-    loop {
+    for _ in 0..=most_entries / KEYS_PER_SCAN {
         let page = rows::scan::<PublicationsByKey>(kv, &prefix, after.as_ref(), KEYS_PER_SCAN)?;
         for (key, publication) in page.iter().filter_map(|((_, tail), ())| listed(tail)) {
             if key.is_empty() || key.ends_with('/') {
@@ -235,7 +236,8 @@ pub(super) fn folders_below(
         }
         after = page.get(KEYS_PER_SCAN - 1).map(|(name, ())| name.clone());
         if after.is_none() {
-            return Ok(folders);
+            return Ok(Some(folders));
         }
     }
+    Ok(None)
 }

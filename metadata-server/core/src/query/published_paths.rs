@@ -14,6 +14,9 @@ use crate::rules::published::{bucket_of, is_complete};
 
 /// The bucket is searched for folders only if one of so many publications below a prefix was renamed.
 const SEARCHED_FOR_RENAMES: usize = 1000;
+/// That search reads at most so many entries of the bucket's index, and so many rows to locate the folders among them.
+const MAX_SEARCHED_ENTRIES: usize = 1_000_000;
+const MAX_LOCATING_LOOKS: usize = 250_000;
 
 /// The key that a published folder has now. None: it is a file, or has not moved.
 pub fn moved_key(kv: &dyn KvRead, (number, row): &Numbered) -> Result<Option<String>, DfsError> {
@@ -24,18 +27,34 @@ pub fn moved_key(kv: &dyn KvRead, (number, row): &Numbered) -> Result<Option<Str
 }
 
 /// The published folders that have moved to keys which begin with `prefix`, each with that key.
+///
+/// # Errors
+/// `limit_exceeded` if the search does not fit its budget. A part of the folders would pass for all of them.
 pub fn folders_moved_below(
     kv: &dyn KvRead,
     bucket: Authorized<BucketId>,
     prefix: &str,
 ) -> Result<Vec<(Numbered, String)>, DfsError> {
-    let (id, mut moved) = (*bucket, Vec::new());
+    let (id, mut moved, mut looks) = (*bucket, Vec::new(), 0);
+    let too_many = || {
+        let message =
+            "the bucket has too many publications to find the folders that were renamed to this path";
+        DfsError::new(ErrorCode::LimitExceeded, message)
+            .with_remedy(": list the publications of the whole bucket, and end them by their CIDs", [])
+    };
     for file in publications_below(kv, bucket, prefix, None, SEARCHED_FOR_RENAMES)?.0 {
         if renamed_position(kv, &file)? == 0 {
             continue;
         }
-        for folder in folders_below(kv, id, String::new())? {
-            let key = moved_key(kv, &folder)?.filter(|key| key.starts_with(prefix));
+        for folder in folders_below(kv, id, String::new(), MAX_SEARCHED_ENTRIES)?.ok_or_else(too_many)? {
+            let (key, taken) = {
+                let mut located = PublishedFolder::new(kv, folder.0, &folder.1);
+                (located.moved_key()?.filter(|key| key.starts_with(prefix)), located.looks)
+            };
+            looks += taken;
+            if looks > MAX_LOCATING_LOOKS {
+                return Err(too_many());
+            }
             moved.extend(key.map(|key| (folder, key)));
         }
         break;

@@ -278,7 +278,12 @@ impl Session {
                 if !is_waiting {
                     // No key has a NUL, and what is listed has one behind its key.
                     let prefix = if request.below { folder.clone() } else { format!("{folder}\0") };
-                    for (moved, key) in query::folders_moved_below(view, id, &folder)? {
+                    let moved_in = if prefix.is_empty() {
+                        Vec::new()
+                    } else {
+                        query::folders_moved_below(view, id, &folder)?
+                    };
+                    for (moved, key) in moved_in {
                         let is_meant = request.below || key == folder;
                         let is_listed = format!("{}\0", moved.1.key).starts_with(&prefix);
                         found.extend((is_meant && !is_listed).then_some(moved));
