@@ -3,6 +3,7 @@
 import itertools
 import os
 import random
+import signal
 import socket
 import subprocess
 import tempfile
@@ -88,6 +89,8 @@ def edits_that_keep_the_marker():
     marker = standby.run("stat", "dfs://edited/c")["user_metadata"][":mirror"]
     standby.put("edited", {"c": "later c"}, f"--meta=:mirror={marker}")
     mirror("edited", exits=(4,), copied=0)
+    forget_checkpoints()
+    mirror("edited", exits=(4,), copied=0)
     fail_back("edited", copied=1)
     assert site.files("edited")["c"] == "later c"
     mirror("edited", copied=0)
@@ -117,7 +120,7 @@ def tags_that_were_mirrored():
     assert [site.run("stat", f"dfs://tagged/{key}")["tags"]["by"] for key in "ab"] == ["site", "standby"]
     fail_back("dfs://tagged/a", exits=(3,))
     mirror("dfs://tagged/a", exits=(3,))
-    mirror("dfs://tagged/not-yet", copied=0)
+    mirror("dfs://tagged/not-yet", exits=(3,))
 
 
 def modes_that_changed_in_place():
@@ -301,7 +304,10 @@ def monitored():
     follower = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     try:
         until("a clean pass", lambda: get("/ready")[0] == 200)
+        # A pass in the middle of the deletes would pass the first ones on.
+        follower.send_signal(signal.SIGSTOP)
         site.run("rm", "-r", "--force", "dfs://watched/")
+        follower.send_signal(signal.SIGCONT)
         until("the stop", lambda: "stopped" in get("/ready")[1])
         assert (get("/ready")[0], get("/health")[0]) == (503, 200)
         assert 'fs_mirror_stopped{node="mirror"} 1' in get("/metrics")[1]

@@ -112,7 +112,7 @@ def when_a_full_pass_is_due():
     mirrored("due", TWENTY)
 
     def of_release_0_10(checkpoint):
-        del checkpoint["tracking"], checkpoint["losses"]
+        del checkpoint["tracking"]
 
     def a_day_old(checkpoint):
         checkpoint["tracking"]["listed_unix_ms"] -= 24 * 3600 * 1000
@@ -155,74 +155,16 @@ def disks_that_went_back():
         assert standby.files("back")[missing] == missing
 
 
-def deletes_add_up():
-    """Each pass is a process of its own, and none sees half of its files go."""
+def the_limit_is_on_one_pass():
     mirrored("slices", TWENTY)
     keys = [f"dfs://slices/{key}" for key in TWENTY]
-    for start in range(0, 10, 2):
+    for start in range(0, 12, 2):
         site.run("rm", *keys[start : start + 2])
-        small("slices", deleted=2, full_passes=0)
-    site.run("rm", keys[10])
+        small("slices", deleted=2)
+    site.run("rm", *keys[12:17])
     for flags in [["--incremental"], ["--incremental"], []]:
         assert mirror("slices", "--delete", *flags, exits=(4,), deleted=0)["failed"][0]["code"] == "too_many_deletes"
-    mirror("slices", "--delete", "--force", deleted=1)
-    site.run("rm", keys[11])
-    small("slices", deleted=1)
-
-
-def ten_minutes_later(checkpoint):
-    def shift(value):
-        for name, one in value.items() if isinstance(value, dict) else enumerate(value):
-            if isinstance(one, dict | list):
-                shift(one)
-            elif one and str(name).endswith("_ms") and name != "newest_unix_ms":
-                value[name] -= 600_000
-
-    shift(checkpoint)
-
-
-def slowly(bucket, steps, *flags):
-    """Ransomware takes these steps with four files at a time, and a pass follows each. Returns the originals left."""
-    forget_checkpoints()
-    mirrored(bucket, TWENTY)
-    for start in range(0, 12, 4):
-        for step in steps:
-            step(bucket, [*TWENTY][start : start + 4])
-            edit_checkpoint(ten_minutes_later)
-            report = mirror(bucket, "--delete", *flags, exits=(0, 4))
-    assert [failure["code"] for failure in report["failed"]] == ["too_many_deletes"], report
-    return len(set(TWENTY.values()) & set(standby.files(bucket).values()))
-
-
-def encrypt(suffix):
-    return lambda bucket, keys: site.put(bucket, {key + suffix: f"secret {key}" for key in keys})
-
-
-def remove(bucket, keys):
-    site.run("rm", *(f"dfs://{bucket}/{key}" for key in keys))
-
-
-def rename(bucket, keys):
-    for key in keys:
-        site.run("mv", f"dfs://{bucket}/{key}", f"dfs://{bucket}/{key}.locked")
-
-
-def slow_ransomware_stops_at_half():
-    """Each new file made up for a delete after 30 s, and single full passes counted nothing, so all copies went."""
-    assert slowly("by-cron", [encrypt(".locked"), remove]) == 12
-    assert slowly("by-feed", [encrypt(".locked"), remove], "--incremental") == 12
-    for _ in range(2):
-        edit_checkpoint(lambda checkpoint: [ten_minutes_later(checkpoint) for _ in range(100)])
-        mirror("by-feed", "--delete", exits=(4,), stopped=1)
-    mirror("by-feed", "--delete", "--force", deleted=4)
-    remove("by-feed", ["f12"])
-    small("by-feed", deleted=1)
-
-
-def ransomware_that_renames_stops_too():
-    assert slowly("renamed-first", [rename, encrypt(".locked")], "--incremental") == 12
-    # An overwrite alone is passed on.
-    assert slowly("renamed-last", [encrypt(""), rename], "--incremental") == 8
+    mirror("slices", "--delete", "--force", deleted=5)
 
 
 def churn_does_not_add_up():
@@ -236,13 +178,12 @@ def churn_does_not_add_up():
     mirrored("rotated", {f"db-{day}.sql": str(day) for day in range(4)})
     for day in range(4, 9):
         site.put("rotated", {f"db-{day}.sql": str(day)})
-        remove("rotated", [f"db-{day - 4}.sql"])
+        site.run("rm", f"dfs://rotated/db-{day - 4}.sql")
         small("rotated", copied=1, deleted=1)
 
 
 def moves_in_two_steps_do_not_add_up():
     """S3 clients rename by a copy and a delete, and a sync by an upload and a delete. A pass falls between the two."""
-    forget_checkpoints()
     mirrored("copied", {f"a/{key}": content for key, content in TWENTY.items()})
     for old, new in ["ab", "bc", "cd"]:
         if new == "c":
@@ -250,7 +191,6 @@ def moves_in_two_steps_do_not_add_up():
         else:
             site.run("cp", "-r", f"dfs://copied/{old}/", f"dfs://copied/{new}/")
         small("copied", copied=20)
-        edit_checkpoint(ten_minutes_later)
         site.run("rm", "-r", f"dfs://copied/{old}/")
         mirror("copied", "--incremental", "--delete", deleted=20)
 
@@ -296,9 +236,9 @@ def folders_are_never_empty():
     standby.run("quota", "set", "--bucket", "shared", "--files", "22")
     site.run("mv", "dfs://shared/d/y/b", "dfs://shared/d/x/c")
     site.run("rm", "dfs://shared/gone/a")
-    mirror("shared", "--delete", exits=(1,), copied=0, deleted=1, failures=2)
+    mirror("shared", "--delete", "--allow-short-retention", exits=(1,), copied=0, deleted=1, failures=2)
     assert shared(standby) == both[:1]
-    small("shared", copied=1, deleted=1)
+    small("shared", "--allow-short-retention", copied=1, deleted=1)
     assert shared(standby) == both[:1] and standby.files("shared") == TWENTY | {"d/x/c": "a"}
 
 
@@ -347,9 +287,7 @@ if __name__ == "__main__":
             hints_are_no_orders,
             a_failure_is_tried_again,
             when_a_full_pass_is_due,
-            deletes_add_up,
-            slow_ransomware_stops_at_half,
-            ransomware_that_renames_stops_too,
+            the_limit_is_on_one_pass,
             churn_does_not_add_up,
             moves_in_two_steps_do_not_add_up,
             renames_during_a_pass_do_not_add_up,

@@ -15,6 +15,8 @@ STATE = Path(os.environ["XDG_STATE_HOME"]) / "distribute" / "mirror"
 # Single passes get --incremental, and those that have got by without a listing are noted.
 BY_FEED = os.environ.get("BY_FEED") == "true"
 small_passes = []
+# Buckets that keep no old versions on either side.
+forgetful = set()
 
 
 class Cluster:
@@ -101,7 +103,8 @@ site, standby = Cluster(os.environ["SITE"]), Cluster(os.environ.get("STANDBY", "
 
 def mirror(bucket, *flags, **expected):
     incremental = ["--incremental"] if BY_FEED and "--force" not in flags else []
-    report = site.run("mirror", bucket, "--to", standby.config, *incremental, *flags, **expected)
+    consent = ["--allow-short-retention"] if bucket in forgetful else []
+    report = site.run("mirror", bucket, "--to", standby.config, *incremental, *consent, *flags, **expected)
     if report.get("full_passes") == 0:
         small_passes.append(bucket)
     return report
@@ -118,6 +121,9 @@ def forget_checkpoints():
 
 def mirrored(bucket, files, *options):
     site.run("bucket", "create", bucket, *options)
+    if "--keep" in options:
+        standby.run("bucket", "create", bucket, *options)
+        forgetful.add(bucket)
     site.put(bucket, files)
     mirror(bucket, copied=len(files))
 

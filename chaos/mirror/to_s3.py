@@ -12,6 +12,7 @@ from pathlib import Path
 
 import botocore.exceptions
 from helpers import until
+from refusing import refusing
 from s3_helpers import connect, first_gateway, without_expect
 from sites import Cluster, Follower, forget_checkpoints, run_cases, site
 
@@ -152,9 +153,65 @@ def a_bucket_that_was_made_anew():
     site.put("anew", {"x/a": "a", "y/b": "b"})
     for _ in range(2):
         site.run("mirror", "dfs://anew/x/", "dfs://anew/y/", *flags(), "--incremental", copied=2)
-        for key in ["x/a", "y/b"]:
-            s3.delete_object(Bucket="anew", Key=key)
+        for version in s3.list_object_versions(Bucket="anew")["Versions"]:
+            s3.delete_object(Bucket="anew", Key=version["Key"], VersionId=version["VersionId"])
         s3.delete_bucket(Bucket="anew")
+
+
+def what_the_server_keeps():
+    def holds_back(words):
+        [failure] = mirror("keeps", "--delete", exits=(1, 4), deleted=0, synced_as_of=None)["failed"]
+        assert failure["code"] == "short_retention" and words in failure["message"], failure
+        assert objects("keeps") == TWENTY | {"new": b"new"}
+
+    def expire(days):
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {}, "NoncurrentVersionExpiration": {"NoncurrentDays": days}}
+        s3.put_bucket_lifecycle_configuration(Bucket="keeps", LifecycleConfiguration={"Rules": [rule]})
+
+    s3.create_bucket(Bucket="keeps")
+    mirrored("keeps", TWENTY)
+    site.put("keeps", {"f00": "second", "new": "new"})
+    site.run("rm", "dfs://keeps/f01")
+    holds_back("versioning")
+    s3.put_bucket_versioning(Bucket="keeps", VersioningConfiguration={"Status": "Enabled"})
+    expire(29)
+    holds_back("lifecycle")
+    expire(30)
+    small("keeps", copied=1, deleted=1)
+    everyone = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::keeps/*"}
+    s3.put_bucket_policy(Bucket="keeps", Policy=json.dumps({"Version": "2012-10-17", "Statement": [everyone]}))
+    assert "--allow-shared" in mirror("keeps", exits=(1,))["failed"][0]["message"]
+
+
+def the_settings_of_new_buckets():
+    mirrored("plain", {"a": b"a"})
+    assert s3.get_bucket_versioning(Bucket="plain").get("Status") == "Enabled"
+    [rule] = s3.get_bucket_lifecycle_configuration(Bucket="plain")["Rules"]
+    assert rule["NoncurrentVersionExpiration"] == {"NoncurrentDays": 30}, rule
+    mirrored("locked", {"a": b"a"}, "--lock", "governance=2d")
+    rule = s3.get_object_lock_configuration(Bucket="locked")["ObjectLockConfiguration"]["Rule"]
+    assert rule == {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}, rule
+
+
+def a_server_without_tags_or_versions():
+    """A tagged file never arrived. R2 responds with 501, and B2 with 400."""
+    files = {"small": b"small", "large": random.Random(1).randbytes(17 << 20)}
+    for status in [501, 400]:
+        bucket = f"untagged-{status}"
+        site.run("bucket", "create", bucket)
+        put(gateway, bucket, files, Tagging="class=gold")
+        with refusing(minio.address, status) as url:
+            through = ["--s3-endpoint", url]
+            for sent in [sum(map(len, files.values())), 0]:
+                report = mirror(bucket, *through, exits=(1,), failures=2, synced_as_of=None)
+                assert objects(bucket) == files and report["sent_bytes"] == sent, report
+                assert all(one["code"] == "tags_refused" and "class=gold" in one["message"] for one in report["failed"])
+            mirror(bucket, *through, "--allow-lost-tags", unchanged=2)
+            site.put(bucket, {"small": "second"})
+            [failure] = mirror(bucket, *through, "--allow-lost-tags", exits=(4,))["failed"]
+            assert failure["code"] == "short_retention" and objects(bucket) == files, failure
+        mirror(bucket, "--allow-short-retention", copied=1, tagged=1)
+        assert s3.get_object_tagging(Bucket=bucket, Key="large")["TagSet"]
 
 
 def large_files():
@@ -196,7 +253,7 @@ def odd_keys():
     for key in files:
         gateway.delete_object(Bucket="odd", Key=key)
     mirror("odd", "--delete", to=to, exits=(4,), stopped=1)
-    mirror("odd", "--delete", "--force", to=to, deleted=len(files))
+    mirror("odd", "--delete", "--force", "--allow-short-retention", to=to, deleted=len(files))
     assert objects("offsite") == own
 
 
@@ -355,6 +412,9 @@ if __name__ == "__main__":
                 every_kind_of_change,
                 objects_of_others_stay,
                 a_bucket_that_was_made_anew,
+                what_the_server_keeps,
+                the_settings_of_new_buckets,
+                a_server_without_tags_or_versions,
                 large_files,
                 odd_keys,
                 copies_that_the_server_hides,

@@ -10,7 +10,7 @@ from helpers import DFSCTL, dfsctl
 from worker import fetch
 
 STANDBY = os.environ["STANDBY"]
-# The mirror stops if over half of the files go that a bucket had at one time. A worker has fewer than 60 slots.
+# The mirror stops if one pass would delete over half of a bucket's files. A worker has fewer than 60 slots.
 # So with this many more files in its bucket it cannot provoke a stop.
 BALLAST = 200
 # After a pass that has failed, the mirror waits up to so many seconds for its next round.
@@ -24,9 +24,10 @@ class Mirror:
         self.buckets = [worker.bucket for worker in workers]
         for worker in workers:
             worker.add_ballast(BALLAST)
-            # One that the mirror creates would have the source's versioning, and keep every version.
+            # One that the mirror creates would keep every version for 30 days.
             dfsctl(f"bucket create {worker.bucket} --keep 0 --compression zstd --config", STANDBY)
         command = [DFSCTL, "--output=json", "mirror", *self.buckets, "--delete", "--follow", f"--to={STANDBY}"]
+        command.append("--allow-short-retention")
         with open("mirror.passes", "wb") as passes, open("mirror.log", "wb") as log:
             self.process = case.start(*command, stdout=passes, stderr=log)
         self.passes, self.unread = case.enter_context(open("mirror.passes")), ""

@@ -41,11 +41,19 @@ pub const FAIL_BACK_BY_FEED: Scenario = Scenario {
 pub const FEED: Scenario = Scenario {
     name: "mirror-feed",
     about: "One change among many files costs a mirror at most 20 calls, and arrives without a listing. A gap in a feed leads to a \
-            full pass, deletes add up across restarts, and no folder is empty for a moment.",
+            full pass, one pass does not delete most copies, and no folder is empty for a moment.",
     run: |_| {
         let files = amount("CHAOS_MIRROR_FILES", 1000, 100_000);
         between_sites("mirror/feed.py", &[("FILES", files.to_string())])
     },
+    ..Scenario::DEFAULT
+};
+
+pub const PROTECTION: Scenario = Scenario {
+    name: "mirror-protection",
+    about: "A mirror replaces and deletes only what its destination keeps for 30 days, and a fail-back to a time undoes \
+            ransomware. Locks arrive, and a folder or bucket that the source does not show is not in sync.",
+    run: |_| between_sites("mirror/protection.py", &[]),
     ..Scenario::DEFAULT
 };
 

@@ -350,6 +350,7 @@ pub const SCENARIOS: &[Scenario] = &[
     mirror::FAIL_BACK,
     mirror::FAIL_BACK_BY_FEED,
     mirror::FEED,
+    mirror::PROTECTION,
     mirror::TO_S3,
     mount::POSIX,
     mount::PROGRAMS,
