@@ -2,7 +2,7 @@
 //! was edited. It is one file in dfsctl's state directory for each pair of directories, whatever the direction, and
 //! another one for `--watch`. [`super::journal`] has its format.
 //!
-//! A baseline that is lost or stale costs comparisons and perhaps a needless conflict copy. Without one, the source wins.
+//! A baseline that is lost or stale costs comparisons and perhaps a needless conflict copy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{File, Metadata};
@@ -10,6 +10,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::UNIX_EPOCH;
 
 use dfs_client::attributes::Attributes;
 use dfs_client::{Client, config};
@@ -26,7 +27,34 @@ pub(crate) struct FileStamp {
     pub mtime_ns: i128,
     pub ctime_ns: i128,
     pub mode: u32,
+    #[serde(default, skip_serializing_if = "Inode::is_unknown")]
+    pub inode: Inode,
 }
+
+/// Follows a file through renames. The birth time is mixed in, because a new file often gets the number of a deleted one.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Inode(pub u64);
+
+impl Inode {
+    fn of(meta: &Metadata) -> Self {
+        let born = meta.created().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        Self(meta.ino().rotate_left(32) ^ born.map_or(0, |time| time.as_nanos() as u64))
+    }
+
+    /// Baselines up to release 1.0.0-rc.2 have none.
+    pub fn is_unknown(&self) -> bool {
+        self.0 == 0
+    }
+}
+
+/// It is no part of the comparison of two stamps: some file systems number their files anew at each mount.
+impl PartialEq for Inode {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Inode {}
 
 impl FileStamp {
     /// Without the mode if the file system has made it up.
@@ -41,6 +69,7 @@ impl FileStamp {
             mtime_ns: ns(meta.mtime(), meta.mtime_nsec()),
             ctime_ns: ns(meta.ctime(), meta.ctime_nsec()),
             mode: meta.mode() & 0o777,
+            inode: Inode::of(meta),
         }
     }
 
@@ -66,7 +95,7 @@ impl BaselineEntry {
     pub const UNMATCHED: Self = Self {
         version: 0,
         attributes_position: 0,
-        local: FileStamp { size: u64::MAX, mtime_ns: 0, ctime_ns: 0, mode: 0 },
+        local: FileStamp { size: u64::MAX, mtime_ns: 0, ctime_ns: 0, mode: 0, inode: Inode(0) },
         hash: None,
     };
 }
@@ -132,6 +161,7 @@ struct BaselineState {
     umasked: BTreeMap<String, u32>,
     mounts: BTreeSet<String>,
     checkpoint: Option<Checkpoint>,
+    was_downloaded: bool,
     /// The keys whose version was recorded after the checkpoint.
     unvouched: BTreeSet<String>,
     unsaved: Vec<Record>,
@@ -157,6 +187,7 @@ impl BaselineState {
             Record::Umasked(key, None) => _ = self.umasked.remove(&key),
             Record::Mount(key, true) => _ = self.mounts.insert(key),
             Record::Mount(key, false) => _ = self.mounts.remove(&key),
+            Record::Downloaded(was) => self.was_downloaded = was,
         }
     }
 
@@ -178,6 +209,7 @@ impl BaselineState {
             .chain(directories)
             .chain(self.umasked.iter().map(|(key, mode)| Record::Umasked(key.clone(), Some(*mode))))
             .chain(mounts)
+            .chain(self.was_downloaded.then_some(Record::Downloaded(true)))
             .chain(self.checkpoint.clone().map(Record::Checkpoint))
             .chain(files(false))
             .collect()
@@ -303,6 +335,20 @@ impl Baseline {
         let mut state = self.state();
         if state.mounts.contains(key) != is_mounted {
             state.record(Record::Mount(key.to_owned(), is_mounted));
+        }
+    }
+
+    /// A download has begun to fill the folder. It may have been denied files, been cut short, or have excluded some. So a file that
+    /// the folder lacks was deleted there only if it has an entry.
+    pub fn was_downloaded(&self) -> bool {
+        self.state().was_downloaded
+    }
+
+    /// Blocks, so that a killed download has left this. A failure is reported when the baseline is dropped.
+    pub fn begin_download(&self) {
+        if !self.was_downloaded() {
+            self.state().record(Record::Downloaded(true));
+            let _ = self.save();
         }
     }
 

@@ -188,7 +188,8 @@ mod tests {
         };
         let (pairs, unknown) =
             (BTreeMap::from([("d/f".to_owned(), pair)]), BTreeSet::from(["link".to_owned()]));
-        let rules = Rules { direction, delete: true, checksum: false, unknown: &unknown };
+        let rules =
+            Rules { direction, delete: true, checksum: false, keeps_unsynced: false, unknown: &unknown };
         let (remote, file_systems) = (markers(remote), FileSystems::default());
         let both = Directories {
             local: &local,

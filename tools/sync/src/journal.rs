@@ -21,6 +21,7 @@ pub(crate) enum Record {
     Directory(String, Option<DirectoryEntry>),
     Mount(String, bool),
     Umasked(String, Option<u32>),
+    Downloaded(bool),
 }
 
 pub(crate) struct Journal {
@@ -100,6 +101,8 @@ mod tests {
 {"checkpoint":{"folder":{"inode":0,"created_ns":null},"bucket_id":"0a","cursor":9,"history":"1-2-a-b"}}
 {"directory":["a/",{"version":8,"mode":448}]}
 {"mount":["a/usb/",true]}
+{"file":["c",{"version":7,"local":{"size":1,"mtime_ns":2,"ctime_ns":3,"mode":420,"inode":4},"hash":null}]}
+{"downloaded":true}
 "#;
 
     #[test]

@@ -4,7 +4,9 @@
 //!   without I/O.
 //! - `transfer`, `upload`, `directories` and `directory_tasks` do that. Every change is conditional on the state that was listed.
 //! - [`watch`] keeps both sides equal, with the same transfers. `local_file` guards local edits against them.
-//! - `history` and `last_copies`: a cluster that went back in time must not cost local files.
+//! - `history` and `last_copies`: a cluster that went back in time must not cost local files. `lost_files`: nor must lost chunks.
+//! - `unsynced`: what a sync may do to a file that it has never seen in the source.
+//! - `sources`: the stored files from which an upload derives, and whose protection it gets.
 //! - `exclude`: the patterns of `--exclude`.
 //! - `file_system`, `names` and `mounts`: what the local side can hold, and whether all of it is there.
 
@@ -18,13 +20,16 @@ mod history;
 mod journal;
 mod last_copies;
 mod local_file;
+mod lost_files;
 mod mounts;
 mod names;
 mod one_way;
 mod pairing;
 mod plan;
 mod sides;
+mod sources;
 mod transfer;
+mod unsynced;
 mod upload;
 pub mod watch;
 

@@ -8,6 +8,14 @@ use std::os::fd::AsRawFd as _;
 use super::baseline::FileStamp;
 use tool_kit::safe_write::{NewFile, Root};
 
+/// Linux tells only the owner of a file, and root, whether a program has it open.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OtherOwners {
+    /// A file of theirs counts as open.
+    MayWrite,
+    Ignored,
+}
+
 /// Gives `new` the name of the file `scanned`. Returns whether that one stays, under the key `copy`.
 pub(crate) fn replace(
     root: &Root,
@@ -16,6 +24,7 @@ pub(crate) fn replace(
     scanned: Option<FileStamp>,
     copy: &str,
     keeps_edit: bool,
+    owners: OtherOwners,
 ) -> io::Result<bool> {
     if scanned.is_none() {
         let is_special = root.metadata(parts)?.is_some_and(|meta| !meta.is_file());
@@ -23,7 +32,7 @@ pub(crate) fn replace(
     }
     let copy: Vec<&str> = copy.split('/').collect();
     new.keep_with_backup(name(&copy))?;
-    let stays = keeps_edit || check_idle(root, &copy, scanned).is_err();
+    let stays = keeps_edit || check_idle(root, &copy, scanned, owners).is_err();
     if !stays {
         root.remove(&copy)?;
     }
@@ -31,11 +40,17 @@ pub(crate) fn replace(
 }
 
 /// Removes the file `scanned`. `copy` is a free key beside it.
-pub(crate) fn remove(root: &Root, parts: &[&str], scanned: Option<FileStamp>, copy: &str) -> io::Result<()> {
+pub(crate) fn remove(
+    root: &Root,
+    parts: &[&str],
+    scanned: Option<FileStamp>,
+    copy: &str,
+    owners: OtherOwners,
+) -> io::Result<()> {
     let copy: Vec<&str> = copy.split('/').collect();
-    check_idle(root, parts, scanned)?;
+    check_idle(root, parts, scanned, owners)?;
     root.rename(parts, name(&copy))?;
-    match check_idle(root, &copy, scanned) {
+    match check_idle(root, &copy, scanned, owners) {
         Ok(()) => root.remove(&copy),
         Err(error) => root.rename(&copy, name(parts)).and(Err(error)),
     }
@@ -75,16 +90,26 @@ fn changed_meanwhile() -> io::Error {
     io::Error::other("it was changed during the sync, and is left as it is: sync again")
 }
 
-fn check_idle(root: &Root, parts: &[&str], scanned: Option<FileStamp>) -> io::Result<()> {
-    if root.open_file(parts).is_ok_and(has_writer) {
-        return Err(io::Error::other("a program has it open for writing, so it is left as it is"));
+fn check_idle(
+    root: &Root,
+    parts: &[&str],
+    scanned: Option<FileStamp>,
+    owners: OtherOwners,
+) -> io::Result<()> {
+    match root.open_file(parts).and_then(has_writer) {
+        Ok(true) => Err(io::Error::other("a program has it open for writing, so it is left as it is")),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied && owners == OtherOwners::MayWrite => {
+            Err(io::Error::other(
+                "it is another user's, who may have it open, so it is left as it is: remove it yourself, or give --overwrite",
+            ))
+        }
+        _ => check_unchanged(root, parts, scanned, false),
     }
-    check_unchanged(root, parts, scanned, false)
 }
 
-/// Linux refuses a read lease with EAGAIN while the file is open for writing. False if it cannot be told: for another user's file,
-/// and on network file systems, which refuse a lease for other reasons too.
-fn has_writer(file: File) -> bool {
+/// Linux refuses a read lease with EAGAIN while the file is open for writing, and with EACCES for another user's file. False on
+/// network file systems, which refuse a lease for other reasons too.
+fn has_writer(file: File) -> io::Result<bool> {
     const F_SETSIG: libc::c_int = 10;
     const NFS_CIFS_SMB2: [u32; 3] = [0x6969, 0xff53_4d42, 0xfe53_4d42];
     let fd = file.as_raw_fd();
@@ -94,9 +119,11 @@ fn has_writer(file: File) -> bool {
     let is_refused = unsafe {
         libc::fcntl(fd, F_SETSIG, libc::SIGURG) == 0 && libc::fcntl(fd, libc::F_SETLEASE, libc::F_RDLCK) != 0
     };
-    is_refused
-        && io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock
-        && rustix::fs::fstatfs(&file).is_ok_and(|system| !NFS_CIFS_SMB2.contains(&(system.f_type as u32)))
+    let error = io::Error::last_os_error();
+    if !is_refused || NFS_CIFS_SMB2.contains(&(rustix::fs::fstatfs(&file)?.f_type as u32)) {
+        return Ok(false);
+    }
+    if error.kind() == io::ErrorKind::WouldBlock { Ok(true) } else { Err(error) }
 }
 
 #[cfg(test)]
@@ -104,6 +131,7 @@ mod tests {
     use std::fs;
     use std::io::Write as _;
 
+    use super::OtherOwners::MayWrite;
     use super::*;
     use dfs_client::conflict::{CONFLICT_MARK, conflict_key};
 
@@ -125,7 +153,7 @@ mod tests {
     #[test]
     fn an_unchanged_file_leaves_no_copy() {
         let (dir, root, new, scanned) = downloaded();
-        assert!(!replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        assert!(!replace(&root, &["a"], new, scanned, "copy", false, MayWrite).unwrap());
         assert_eq!(contents(&dir), ["new", ""]);
     }
 
@@ -133,15 +161,15 @@ mod tests {
     fn an_edit_after_the_last_check_is_kept() {
         let (dir, root, new, scanned) = downloaded();
         fs::write(dir.path().join("a"), "edited").unwrap();
-        assert!(remove(&root, &["a"], scanned, "copy").is_err());
-        assert!(replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        assert!(remove(&root, &["a"], scanned, "copy", MayWrite).is_err());
+        assert!(replace(&root, &["a"], new, scanned, "copy", false, MayWrite).unwrap());
         assert_eq!(contents(&dir), ["new", "edited"]);
     }
 
     #[test]
     fn a_file_that_appeared_meanwhile_is_kept() {
         let (dir, root, new, _) = downloaded();
-        assert!(replace(&root, &["a"], new, None, "copy", false).is_err());
+        assert!(replace(&root, &["a"], new, None, "copy", false, MayWrite).is_err());
         assert_eq!(contents(&dir), ["old", ""]);
     }
 
@@ -149,8 +177,8 @@ mod tests {
     fn a_later_write_to_an_open_file_is_kept() {
         let (dir, root, new, scanned) = downloaded();
         let mut writer = File::options().append(true).open(dir.path().join("a")).unwrap();
-        assert!(remove(&root, &["a"], scanned, "copy").is_err());
-        assert!(replace(&root, &["a"], new, scanned, "copy", false).unwrap());
+        assert!(remove(&root, &["a"], scanned, "copy", MayWrite).is_err());
+        assert!(replace(&root, &["a"], new, scanned, "copy", false, MayWrite).unwrap());
         writer.write_all(b"er").unwrap();
         assert_eq!(contents(&dir), ["new", "older"]);
     }

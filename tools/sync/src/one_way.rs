@@ -9,7 +9,7 @@ use std::sync::Arc;
 use dfs_client::{Client, Progress};
 use serde::Serialize;
 use tool_kit::address::{Address, without_empty_names};
-use tool_kit::batch::{LARGE_BYTES, Report, files, longest_call_ms, run_all};
+use tool_kit::batch::{Failure, LARGE_BYTES, Report, files, longest_call_ms, run_all};
 use tool_kit::not_found::nothing_under;
 use tool_kit::resume::notes_folder;
 use tool_kit::safe_write::Root;
@@ -23,8 +23,9 @@ use crate::file_system::FileSystems;
 use crate::last_copies::{ClusterHistory, allow_only_new_files};
 use crate::mounts;
 use crate::pairing::{Sides, local_names, warn_of_clashes};
-use crate::plan::{Direction, Pair, Plan, Rules};
+use crate::plan::{Direction, Pair, Plan, Rules, Step};
 use crate::sides::{RemoteTree, check_local, list, scan};
+use crate::sources::PendingSources;
 use crate::transfer::{Action, SharesHandler, SyncedFile, Transfers};
 
 pub struct SyncOptions {
@@ -34,6 +35,8 @@ pub struct SyncOptions {
     pub excludes: Excludes,
     pub delete: bool,
     pub force: bool,
+    /// SRC wins where the sync cannot tell whether DST has the only copy.
+    pub overwrite: bool,
     /// Mounts that the baseline has and the folder lacks are gone for good.
     pub forget_mounts: bool,
     pub checksum: bool,
@@ -54,6 +57,9 @@ pub struct SyncReport {
     /// The paths that count as edited because the cluster went back in time.
     #[serde(skip)]
     pub unmatched: BTreeSet<String>,
+    /// The paths that `--delete` has kept because no download has brought them into SRC.
+    #[serde(skip)]
+    pub unfetched: BTreeSet<String>,
 }
 
 pub async fn sync(
@@ -62,7 +68,7 @@ pub async fn sync(
     reporter: Arc<dyn Reporter>,
     on_ended_shares: SharesHandler<'_>,
 ) -> Result<SyncReport, CliError> {
-    let SyncOptions { direction, local, remote, delete, checksum, dry_run, .. } = options;
+    let SyncOptions { direction, local, remote, delete, overwrite, checksum, dry_run, .. } = options;
     let exists = check_local(&local, direction)?;
     let excludes = Arc::new(options.excludes);
     let (folder, listed) =
@@ -92,7 +98,7 @@ pub async fn sync(
     let file_systems = blocking(move || FileSystems::probe(&path, &mounted, will_write)).await?;
     let mounted = folder.mounts.clone();
 
-    let no_progress = Progress::default();
+    let (no_progress, sources) = (Progress::default(), PendingSources::default());
     let transfers = Transfers {
         client: &client,
         direction,
@@ -107,6 +113,8 @@ pub async fn sync(
         dry_run,
         cut_by_content: options.cut_by_content,
         is_two_way: false,
+        overwrite,
+        sources: &sources,
         on_ended_shares,
     };
     let history = transfers.guard_last_copies(&folder, (&listed, &markers), watch_file, &reporter).await?;
@@ -119,7 +127,8 @@ pub async fn sync(
     }
     let Sides { mut pairs, directories, markers, renames, unknown, left_out } =
         Sides::of(&transfers, folder, listed, markers, delete);
-    let rules = Rules { direction, delete, checksum, unknown: &unknown };
+    let keeps_unsynced = direction == Direction::Upload && baseline.was_downloaded() && !overwrite;
+    let rules = Rules { direction, delete, checksum, keeps_unsynced, unknown: &unknown };
     let plan_files = |pairs: &BTreeMap<String, Pair>| {
         baseline.read(|entries| {
             Plan::of(pairs, (baseline.was_stored || !entries.is_empty()).then_some(entries), &rules)
@@ -139,6 +148,9 @@ pub async fn sync(
     {
         return Err(too_many_deletes(&format!("all files of the mount {}", local.join(key).display())));
     }
+    if direction == Direction::Download && !baseline.was_stored && !options.force {
+        transfers.check_first_deletes(&plan)?;
+    }
     if direction == Direction::Upload && !delete {
         warn_of_clashes(&transfers, &pairs, &directories, &*reporter);
     }
@@ -149,7 +161,15 @@ pub async fn sync(
     if !renamed.is_empty() {
         plan = plan_files(&pairs);
     }
-    baseline.retain(|key, _| pairs.contains_key(key) || excludes.covers(key));
+    // If a download fails to bring a file back, its absence is no delete any more.
+    let counts = |pair: &Pair| direction == Direction::Upload || pair.local.is_some();
+    baseline.retain(|key, _| pairs.get(key).is_some_and(counts) || excludes.covers(key));
+    if direction == Direction::Download {
+        baseline.begin_download();
+    } else {
+        transfers.find_sources(plan.updates.iter().collect(), &pairs).await?;
+        plan.late_deletes.extend(sources.all());
+    }
     let both = Directories {
         local: &directories,
         markers: &markers,
@@ -165,8 +185,18 @@ pub async fn sync(
         record_markers(&baseline, &markers, &excludes);
     }
     let unmatched = transfers.unmatched(&pairs);
-    let mut all =
-        SyncReport { unmatched, ..carry_out(transfers.clone(), plan, directory_plan, &*reporter).await };
+    let kept =
+        plan.deletes.iter().filter(|task| task.step == Step::Keep && baseline.get(&task.key).is_none());
+    let unfetched = kept.map(|task| transfers.destination(&task.key)).collect();
+    let has_losses = transfers.hazards().await?.has_lost_chunks;
+    let mut all = SyncReport {
+        unmatched,
+        unfetched,
+        ..carry_out(transfers.clone(), plan, directory_plan, &*reporter).await
+    };
+    if has_losses {
+        mend_unchanged(&transfers, &pairs, &mut all).await;
+    }
     // Until the modes are set, the old markers tell which of them a sync may change.
     if direction == Direction::Download {
         record_markers(&baseline, &markers, &excludes);
@@ -183,6 +213,32 @@ pub async fn sync(
     all.report.failed.sort_by(|a, b| a.path.cmp(&b.path));
     all.directories.sort_by(|a, b| a.path.cmp(&b.path));
     Ok(all)
+}
+
+/// For the files whose content this run has neither copied nor failed to copy.
+async fn mend_unchanged(transfers: &Transfers<'_>, pairs: &BTreeMap<String, Pair>, all: &mut SyncReport) {
+    let report = &mut all.report;
+    let copied = report.files.iter().filter(|file| file.action == Action::Copy).map(|file| &file.path);
+    let done: BTreeSet<&String> = copied.chain(report.failed.iter().map(|failure| &failure.path)).collect();
+    let on_both = pairs.iter().filter(|(_, pair)| pair.local.is_some() && pair.remote.is_some());
+    let keys: Vec<String> = on_both
+        .map(|(key, _)| key.clone())
+        .filter(|key| !done.contains(&transfers.destination(key)))
+        .collect();
+    let mended = transfers.mend_lost(keys).await;
+    let lost: BTreeSet<&String> = mended
+        .files
+        .iter()
+        .map(|file| &file.path)
+        .chain(mended.failed.iter().map(|failure| &failure.path))
+        .collect();
+    // One that was given its mode is not among the unchanged ones.
+    let touched = report.files.extract_if(.., |file| lost.contains(&file.path)).count();
+    all.unchanged = (all.unchanged + touched).saturating_sub(lost.len());
+    all.sent_bytes += transfers.progress.all_sent_bytes();
+    report.bytes += mended.files.iter().map(|file| file.size).sum::<u64>();
+    report.files.extend(mended.files);
+    report.failed.extend(mended.failed);
 }
 
 /// A failure ends the run, because the plan counts on the new names.
@@ -234,6 +290,13 @@ async fn carry_out(
     let mut deleted = run_all(early, |_| 0, |task| transfers.run(task)).await;
     transfers.run_directories(directory_plan.before_copies, &mut directories).await;
     let mut report = run_all(plan.updates, |task| task.bytes, |task| transfers.run(task)).await;
+    let awaited = transfers.sources.all();
+    let (waiting, late): (Vec<_>, Vec<_>) =
+        late.into_iter().partition(|task| task.step == Step::Delete && awaited.contains(&task.key));
+    deleted.failed.extend(waiting.iter().map(|task| {
+        let error = CliError::failed("it is not deleted until the file that was made from it is uploaded");
+        Failure::new(transfers.destination(&task.key), error)
+    }));
     let mut late = run_all(late, |_| 0, |task| transfers.run(task)).await;
     deleted.files.append(&mut late.files);
     deleted.failed.append(&mut late.failed);
@@ -261,6 +324,7 @@ async fn carry_out(
         directories: directories.files,
         dry_run: transfers.dry_run,
         unmatched: BTreeSet::new(),
+        unfetched: BTreeSet::new(),
     }
 }
 

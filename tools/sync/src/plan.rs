@@ -44,6 +44,8 @@ pub(crate) struct Rules<'a> {
     pub direction: Direction,
     pub delete: bool,
     pub checksum: bool,
+    /// The source is an incomplete copy of the destination, so a file without an entry is not deleted.
+    pub keeps_unsynced: bool,
     /// Keys of links and unreadable directories in the source. It is not known what is there, so nothing is deleted for them.
     pub unknown: &'a BTreeSet<String>,
 }
@@ -64,7 +66,7 @@ pub(crate) enum Step {
         keeps_edit: bool,
     },
     Delete,
-    /// It is gone from the source, but an edit beats a delete.
+    /// It is gone from the source, but an edit beats a delete. Or the source never had it.
     Keep,
 }
 
@@ -103,7 +105,8 @@ impl Plan {
                 // A conflict copy that was itself synced is a file like any other.
                 let is_conflict_copy = entry.is_none() && key.contains(CONFLICT_MARK);
                 if rules.delete && !rules.is_unknown(key) && !is_conflict_copy {
-                    plan.deletes.push(task(if is_edited == Some(true) { Step::Keep } else { Step::Delete }));
+                    let stays = is_edited.unwrap_or(rules.keeps_unsynced);
+                    plan.deletes.push(task(if stays { Step::Keep } else { Step::Delete }));
                 }
             } else if !rules.checksum && entry.is_some_and(|entry| is_as_left(pair, entry)) {
                 plan.unchanged += 1;
@@ -200,8 +203,13 @@ mod tests {
             "a/b".to_owned(),
             BaselineEntry { version: 1, local: stamp(1), ..BaselineEntry::default() },
         )]);
-        let rules =
-            Rules { direction, delete: true, checksum: false, unknown: &unknown.iter().cloned().collect() };
+        let rules = Rules {
+            direction,
+            delete: true,
+            checksum: false,
+            keeps_unsynced: false,
+            unknown: &unknown.iter().cloned().collect(),
+        };
         let plan = Plan::of(&BTreeMap::from([(key.to_owned(), pair)]), Some(&baseline), &rules);
         plan.deletes.iter().chain(&plan.updates).map(|task| task.step).next()
     }
@@ -224,7 +232,13 @@ mod tests {
             ("site/old/small", old(2)),
         ];
         let pairs = pairs.map(|(key, pair)| (key.to_owned(), pair)).into();
-        let rules = Rules { direction: Upload, delete: true, checksum: false, unknown: &BTreeSet::new() };
+        let rules = Rules {
+            direction: Upload,
+            delete: true,
+            checksum: false,
+            keeps_unsynced: false,
+            unknown: &BTreeSet::new(),
+        };
         assert_eq!(Vec::from_iter(Plan::of(&pairs, None, &rules).late_deletes), ["site/old/small"]);
     }
 
@@ -258,7 +272,13 @@ mod tests {
         let remote = RemoteFile { version: 1, size: 1, attributes_position: 7 };
         let pairs = BTreeMap::from([("a".to_owned(), Pair { local: Some(stamp(1)), remote: Some(remote) })]);
         for direction in [Upload, Download] {
-            let rules = Rules { direction, delete: true, checksum: false, unknown: &BTreeSet::new() };
+            let rules = Rules {
+                direction,
+                delete: true,
+                checksum: false,
+                keeps_unsynced: false,
+                unknown: &BTreeSet::new(),
+            };
             let step = |attributes_position| {
                 let entry = BaselineEntry { version: 1, attributes_position, local: stamp(1), hash: None };
                 let plan = Plan::of(&pairs, Some(&Entries::from([("a".to_owned(), entry)])), &rules);
@@ -266,6 +286,25 @@ mod tests {
             };
             assert_eq!([0, 7].map(step), [Some(COPY), None], "{direction:?}");
         }
+    }
+
+    #[test]
+    fn what_a_download_has_not_fetched_is_not_deleted() {
+        let pair =
+            Pair { local: None, remote: Some(RemoteFile { version: 1, size: 1, attributes_position: 0 }) };
+        let pairs = ["denied", "fetched"].map(|key| (key.to_owned(), pair)).into();
+        let baseline =
+            [("fetched".to_owned(), BaselineEntry { version: 1, ..BaselineEntry::default() })].into();
+        let unknown = BTreeSet::new();
+        let rules = Rules {
+            direction: Upload,
+            delete: true,
+            keeps_unsynced: true,
+            checksum: false,
+            unknown: &unknown,
+        };
+        let plan = Plan::of(&pairs, Some(&baseline), &rules);
+        assert_eq!(Vec::from_iter(plan.deletes.iter().map(|task| task.step)), [Step::Keep, Step::Delete]);
     }
 
     #[test]

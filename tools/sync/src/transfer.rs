@@ -14,8 +14,9 @@ use serde::Serialize;
 
 use super::baseline::{Baseline, BaselineEntry, FileStamp, short_hash};
 use super::file_system::FileSystems;
-use super::local_file::{self, check_unchanged, open_unchanged};
+use super::local_file::{self, OtherOwners, check_unchanged, open_unchanged};
 use super::plan::{Direction, RemoteFile, Step, Task};
+use super::sources::PendingSources;
 use tool_kit::address::{Address, local_parts};
 use tool_kit::batch::{Failure, share_memory};
 use tool_kit::download::receive;
@@ -66,6 +67,9 @@ pub(crate) struct Transfers<'a> {
     pub cut_by_content: bool,
     /// Part of `--watch`, which needs hashes in the baseline, and retries a file whose ctime has changed.
     pub is_two_way: bool,
+    /// The source wins where it cannot be told whether the destination has the only copy.
+    pub overwrite: bool,
+    pub sources: &'a PendingSources,
     pub on_ended_shares: SharesHandler<'a>,
 }
 
@@ -86,6 +90,7 @@ impl Transfers<'_> {
         }
         self.progress.add_file();
         let (action, copy) = done.map_err(|error| Failure::new(&path, error))?;
+        self.sources.forget(&task.key);
         Ok(SyncedFile {
             path,
             action,
@@ -123,6 +128,7 @@ impl Transfers<'_> {
                 return Ok((self.align_attributes(key, local, info).await?, None));
             }
         }
+        let keeps_edit = keeps_edit || self.keeps_unsynced(task).await?;
         let mut copy = keeps_edit.then(|| conflict_key(key));
         if !self.dry_run {
             let entry = match (self.direction, pair.local, pair.remote) {
@@ -241,7 +247,7 @@ impl Transfers<'_> {
             Ok(out)
         };
         let out = receive(&mut stream, self.locally(key, begin).await?, key, self.progress).await?;
-        let (copy, is_strict) = (conflict_key(key), self.is_two_way);
+        let (copy, is_strict, owners) = (conflict_key(key), self.is_two_way, self.other_owners(key));
         let finish = move |root: &Root, parts: &[&str]| {
             let file = out.file().try_clone()?;
             attributes.apply(&file)?;
@@ -249,7 +255,7 @@ impl Transfers<'_> {
             file.sync_all()?;
             let written = FileStamp::of(&file.metadata()?);
             check_unchanged(root, parts, old, is_strict)?;
-            let has_copy = local_file::replace(root, parts, out, old, &copy, keeps_edit)?;
+            let has_copy = local_file::replace(root, parts, out, old, &copy, keeps_edit, owners)?;
             // The rename has changed the ctime. Any other difference is an edit, which the baseline must not cover.
             let ctime_ns = FileStamp::of(&file.metadata()?).ctime_ns;
             Ok((FileStamp { ctime_ns, ..written }, has_copy.then_some(copy)))
@@ -268,6 +274,9 @@ impl Transfers<'_> {
 
     async fn delete(&self, task: &Task) -> Result<(), CliError> {
         let Task { key, pair, .. } = task;
+        if pair.remote.is_some() {
+            self.check_remote_delete(key).await?;
+        }
         if self.dry_run {
             return Ok(());
         }
@@ -275,14 +284,23 @@ impl Transfers<'_> {
             self.delete_remote(key, remote.version).await?;
         } else {
             let (old, copy, is_strict) = (pair.local, conflict_key(key), self.is_two_way);
+            let owners = self.other_owners(key);
             self.locally(key, move |root, parts| {
                 check_unchanged(root, parts, old, is_strict)?;
-                local_file::remove(root, parts, old, &copy)
+                local_file::remove(root, parts, old, &copy, owners)
             })
             .await?;
         }
         self.baseline.set(key, None);
         Ok(())
+    }
+
+    /// A file system without modes makes its owners up too.
+    fn other_owners(&self, key: &str) -> OtherOwners {
+        match self.overwrite || !self.file_systems.of(key).keeps_modes {
+            true => OtherOwners::Ignored,
+            false => OtherOwners::MayWrite,
+        }
     }
 
     pub async fn delete_remote(&self, key: &str, version: u64) -> Result<(), CliError> {

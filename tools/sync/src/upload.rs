@@ -30,6 +30,9 @@ impl Transfers<'_> {
         let local =
             self.locally(key, |root, parts| Ok(FileStamp::of(&root.open_file(parts)?.metadata()?))).await?;
         let mut options = self.inherited(key, old.map(|old| old.version)).await?;
+        if let Some(edit) = &mut options.edit {
+            edit.sources = self.sources.of(key).iter().map(|source| self.remote.join(source).key).collect();
+        }
         options.user_metadata.extend(local.metadata(self.file_systems.of(key).keeps_modes));
         if options.content_type.is_empty() {
             options.content_type = media_types::by_name(key).unwrap_or_default().to_owned();

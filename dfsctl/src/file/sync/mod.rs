@@ -33,7 +33,8 @@ Examples:
 
 The content of SRC goes into DST, with or without a slash. Times, modes and empty directories are kept, and an unchanged
 file makes no new version. A file that was edited in DST since the last sync is kept as NAME.conflict-TIME, and is not
-deleted. Links are not followed; they are named, and the exit code is 1 unless you exclude them.
+deleted. A first sync keeps a local file that differs, and a newer one in the cluster, in the same way. Links are not
+followed; they are named, and the exit code is 1 unless you exclude them.
 
 With --watch the order of SRC and DST does not matter. If both sides have changed a file, both get both contents. A
 deleted file is copied back, unless you give --delete.";
@@ -54,9 +55,13 @@ pub(crate) struct SyncArgs {
     /// that is over half of them
     #[arg(long)]
     delete: bool,
-    /// With --delete: also if over half of the files would go
+    /// With --delete: also if over half of the files would go, or at the first download into a directory
     #[arg(long, requires = "delete")]
     force: bool,
+    /// Replace and delete without a conflict copy where the sync cannot tell whether that loses data: files that were never
+    /// synced, and local files that another user may have open
+    #[arg(long)]
+    overwrite: bool,
     /// Leave these alone on both sides; may be repeated. As in .gitignore: *.tmp at any depth, build/ only a directory,
     /// /top or a/**/b from the root, !keep.tmp an exception to the patterns before it
     #[arg(long, value_name = "PATTERN", value_parser = Exclude::parse)]
@@ -89,7 +94,7 @@ struct WithShares<'a> {
 
 pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliError> {
     let (direction, local, remote) = sides(&args)?;
-    let SyncArgs { delete, force, forget_mounts, checksum, dry_run, .. } = args;
+    let SyncArgs { delete, force, overwrite, forget_mounts, checksum, dry_run, .. } = args;
     let mut patterns = Vec::new();
     for file in &args.exclude_from {
         patterns.extend(Exclude::read(file)?);
@@ -105,7 +110,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
     };
     let cut_by_content = cuts.cut_by_content;
     if args.two_way.watch {
-        let options = WatchOptions { excludes, delete, force, forget_mounts, cut_by_content };
+        let options = WatchOptions { excludes, delete, force, overwrite, forget_mounts, cut_by_content };
         return watch::run(client, &local, &remote, options, context).await;
     }
     if cut_by_content && direction == Direction::Download {
@@ -120,6 +125,7 @@ pub(crate) async fn run(args: SyncArgs, context: &Context) -> Result<(), CliErro
         excludes,
         delete,
         force,
+        overwrite,
         forget_mounts,
         checksum,
         dry_run,
@@ -178,6 +184,9 @@ fn text(all: &SyncReport, sent: &str) -> String {
                 format!(
                     "keep      {path}: it is gone from SRC, but the cluster went back in time, and it may be the last copy"
                 )
+            }
+            (Action::Keep, _) if all.unfetched.contains(path) => {
+                format!("keep      {path}: no download has brought it into SRC, so it was not deleted there")
             }
             (_, Some(copy)) => format!("conflict  {path}: the edit in DST is kept as {copy}"),
             (Action::Keep, _) => format!("keep      {path}: it is gone from SRC, but was edited in DST"),

@@ -64,6 +64,22 @@ impl SyncSession<'_> {
             .map_err(|error| CliError::failed(error.to_string()))
     }
 
+    /// Uploads the synced files again whose chunks the cluster has lost.
+    pub(super) async fn store_lost_files(&self) -> Result<(), CliError> {
+        if !self.transfers.hazards().await?.has_lost_chunks {
+            return Ok(());
+        }
+        let keys = self.baseline.read(|entries| entries.keys().cloned().collect());
+        let uploads = Transfers { direction: Direction::Upload, ..self.transfers.clone() };
+        let report = uploads.mend_lost(keys).await;
+        for Failure { path, message, .. } in &report.failed {
+            self.reporter
+                .warning(&format!("{path} may be lost in the cluster, and will be retried: {message}"));
+        }
+        report.files.iter().try_for_each(|file| self.report(Direction::Upload, file).map(drop))?;
+        self.save().await
+    }
+
     /// For the entries that have none, such as those of release 0.9.
     pub(super) async fn complete_hashes(&self) -> Result<(), CliError> {
         let keys: Vec<String> = self.baseline.read(|entries| {

@@ -42,6 +42,7 @@ use crate::baseline::Baseline;
 use crate::history::{is_gap, is_suspected};
 use crate::plan::Direction;
 use crate::sides::RemoteTree;
+use crate::sources::PendingSources;
 use crate::transfer::{SyncedFile, Transfers};
 use crate::{Excludes, is_excluded, mounts};
 
@@ -58,6 +59,8 @@ pub struct WatchOptions {
     pub excludes: Excludes,
     pub delete: bool,
     pub force: bool,
+    /// Files of other users are replaced and deleted, although a program may have them open.
+    pub overwrite: bool,
     /// Mounts inside the folder that are missing at the start are gone for good.
     pub forget_mounts: bool,
     pub cut_by_content: bool,
@@ -120,7 +123,7 @@ pub async fn run(
     if !options.delete {
         reporter.note("without --delete, a file that is deleted on one side is copied back from the other");
     }
-    let progress = Progress::default();
+    let (progress, sources) = (Progress::default(), PendingSources::default());
     let transfers = Transfers {
         client: &client,
         direction: Direction::Download,
@@ -135,6 +138,8 @@ pub async fn run(
         dry_run: false,
         cut_by_content: options.cut_by_content,
         is_two_way: true,
+        overwrite: options.overwrite,
+        sources: &sources,
         on_ended_shares,
     };
     let mut session = SyncSession {
@@ -197,9 +202,10 @@ impl SyncSession<'_> {
             self.folder.excludes.warn_unused(self.reporter);
             self.complete_hashes().await?;
         }
+        self.store_lost_files().await?;
         self.reporter
             .note(&format::printable(&format!("watching {} and {remote}; Ctrl-C stops", local.display())));
-        let (mut scanned, mut checked) = (Instant::now(), Instant::now());
+        let [mut scanned, mut checked, mut audited] = [Instant::now(); 3];
         loop {
             let mut hints = self.hints.take(TICK).await;
             if hints.needs_listing {
@@ -209,6 +215,10 @@ impl SyncSession<'_> {
                 self.check_sides().await?;
                 self.save().await?;
                 checked = Instant::now();
+            }
+            if audited.elapsed() > RESCAN {
+                self.store_lost_files().await?;
+                audited = Instant::now();
             }
             let rescans = scanned.elapsed() > self.rescan_interval();
             hints.local.extend(rescans.then(String::new));

@@ -18,7 +18,7 @@ use super::pacing::MIN_REST;
 use super::{SyncSession, refusal};
 use crate::baseline::{BaselineEntry, Entries, short_hash};
 use crate::local_file;
-use crate::plan::{Direction, Pair, RemoteFile, Task};
+use crate::plan::{Direction, Pair, RemoteFile, Step, Task};
 use crate::sides::RemoteTree;
 use crate::transfer::{Action, Transfers};
 
@@ -55,7 +55,12 @@ impl SyncSession<'_> {
         self.guard_deletes(&plan)?;
         plan.gone.iter().for_each(|key| self.baseline.set(key, None));
         plan.phases.iter().flatten().for_each(|(_, task)| _ = settled.remove(&task.key));
-        settled.iter().for_each(|key| self.retries.done(key));
+        for key in &settled {
+            self.retries.done(key);
+            self.transfers.sources.forget(key);
+        }
+        let uploads = plan.phases[1].iter().filter(|(direction, _)| *direction == Direction::Upload);
+        self.transfers.find_sources(uploads.map(|(_, task)| task).collect(), &BTreeMap::new()).await?;
         if self.folder.folds_names() {
             plan.delete_locally_first();
             let twins = plan.take_twins(|key| self.folder.file_systems.fold(key));
@@ -75,7 +80,12 @@ impl SyncSession<'_> {
     }
 
     async fn run_phase(&mut self, mut tasks: Vec<(Direction, Task)>) -> Result<(), CliError> {
+        let awaited = self.transfers.sources.all();
         tasks.retain(|(direction, task)| {
+            if (*direction, task.step) == (Direction::Upload, Step::Delete) && awaited.contains(&task.key) {
+                self.retries.postpone(&task.key, Instant::now());
+                return false;
+            }
             let is_fresh = task.pair.local.is_some_and(|stamp| match direction {
                 Direction::Upload => age(&stamp) < self.pacing.rest(&task.key, stamp.size),
                 Direction::Download => age(&stamp) < MIN_REST,
