@@ -4,6 +4,7 @@
 //! - `fs`: the file system, which knows neither FUSE nor the network. `inodes`, `witness`, `cache`, `attr`, `lineage` and `lock_table` hold
 //!   its state.
 //! - `spool`, `draft`, `extents`: uncommitted data on the local disk. `export` copies it out. `layout`: the chunks of a commit.
+//! - `sources`: the files from which a written file derives.
 //! - `store`: what the file system needs of a cluster. `cluster`: that, over the SDK.
 
 #![cfg(target_os = "linux")]
@@ -26,6 +27,7 @@ mod lock_table;
 mod mount;
 mod options;
 mod path;
+mod sources;
 mod spool;
 mod store;
 mod telemetry;

@@ -22,6 +22,7 @@ use crate::error::MountError;
 use crate::fs::{FileSystem, Invalidation, RENEWAL_INTERVAL};
 use crate::fuse::Adapter;
 use crate::options::MountOptions;
+use crate::sources::Sources;
 use crate::spool::{Identity, PendingFile, Spool};
 use crate::store::Store as _;
 
@@ -84,8 +85,8 @@ impl Mount {
         } else {
             fs.adopt(drafts).await?;
         }
-        let (served, runtime) = (Arc::clone(&fs), Handle::current());
-        let mut session = blocking(move || connect(served, target, runtime)).await?;
+        let (served, sources, runtime) = (Arc::clone(&fs), Arc::clone(&cluster.sources), Handle::current());
+        let mut session = blocking(move || connect(served, sources, target, runtime)).await?;
         let (unmounter, notifier) = (session.unmount_callable(), session.notifier());
         let (ending, ended) = watch::channel(());
         // On a thread of its own: the kernel takes the directory's lock for it, which a call that waits for us may hold.
@@ -190,6 +191,7 @@ fn notify(notifier: &Notifier, queue: Receiver<Invalidation>) {
 
 fn connect(
     fs: Arc<FileSystem>,
+    sources: Arc<Sources>,
     target: MountTarget,
     runtime: Handle,
 ) -> Result<Session<AsyncAdapter<Adapter>>, MountError> {
@@ -212,7 +214,7 @@ fn connect(
     config.mount_options.extend(labels.map(|part| MountOption::CUSTOM(part.to_owned())));
     let callers = Arc::new(Callers::new(matches!(target, MountTarget::Path(_)) || options.shares_pids));
     let notifier = Arc::new(OnceLock::new());
-    let adapter = Adapter { callers: Arc::clone(&callers), notifier: Arc::clone(&notifier), fs };
+    let adapter = Adapter { callers: Arc::clone(&callers), notifier: Arc::clone(&notifier), sources, fs };
     let adapter = AsyncAdapter::with_runtime(adapter, runtime);
     let session = match target {
         MountTarget::Path(path) => Session::new(adapter, &path, &config).inspect(|_| callers.mounted_at(&path)).map_err(|error| {

@@ -116,7 +116,7 @@ impl Content for ClusterContent {
     async fn edit(&self, key: &str, expected: u64) -> StoreResult<Option<Edit>> {
         let (writer, old) = self.file.edit(&self.cluster.path(key), expected).await?;
         let chunks = old.iter().map(StoredChunk::size).collect();
-        let upload = Box::new(ClusterUpload::new(writer, old, self.cluster.upload_memory.clone()));
+        let upload = Box::new(ClusterUpload::new(self.cluster.clone(), key, writer, old));
         Ok(Some(Edit { upload, chunks }))
     }
 }

@@ -18,6 +18,7 @@ use self::content::ClusterContent;
 pub(crate) use self::feed::follow;
 use self::upload::ClusterUpload;
 use crate::options::MountOptions;
+use crate::sources::Sources;
 use crate::store::{
     Committed, Content, EditMark, FeedPage, Labels, Lease, Mutation, Object, Page, Store, StoreResult,
     Upload, Usage,
@@ -33,6 +34,7 @@ pub(crate) struct Cluster {
     upload_memory: Memory,
     /// The last one that was begun.
     lease: Arc<Mutex<Option<dfs_client::Lease>>>,
+    pub sources: Arc<Sources>,
 }
 
 impl Cluster {
@@ -46,11 +48,31 @@ impl Cluster {
             prefix: options.key_prefix(),
             upload_memory: Memory::new(half),
             lease: Arc::default(),
+            sources: Arc::new(Sources::new(options.key_prefix())),
         }
     }
 
     fn path(&self, key: &str) -> String {
         format!("/{}/{}{key}", self.bucket, self.prefix)
+    }
+
+    fn put_options(
+        &self,
+        (key, size): (&str, u64),
+        labels: &Labels,
+        if_version: Option<u64>,
+        mark: Option<EditMark>,
+    ) -> PutOptions {
+        let mut edit = edit_of(mark);
+        self.sources.name_in(&mut edit, key, size);
+        PutOptions {
+            edit: Some(edit),
+            if_version,
+            content_type: labels.content_type.clone(),
+            user_metadata: labels.metadata.clone(),
+            tags: labels.tags.clone(),
+            ..PutOptions::default()
+        }
     }
 }
 
@@ -109,20 +131,23 @@ impl Store for Cluster {
         let at = |position| Committed { position, ..Committed::default() };
         match mutation {
             Mutation::Put { key, content, labels, if_version, edit } => {
-                let (path, options) =
-                    (self.path(key).parse::<DfsPath>()?, put_options(labels, if_version, edit));
-                client.put_small(&path, content.clone(), &options).await.map(|done| committed(done, edit))
+                let path = self.path(key).parse::<DfsPath>()?;
+                let options = self.put_options((key, content.len() as u64), labels, if_version, edit);
+                let done = client.put_small(&path, content.clone(), &options).await?;
+                self.sources.forget(key);
+                Ok(committed(done, edit))
             }
             Mutation::Copy { from, key, labels, if_version, edit } => {
                 let metadata = Some((labels.content_type.clone(), labels.metadata.clone()));
                 let tags = (edit.is_some() && from.version != if_version).then(|| labels.tags.clone());
-                let options =
-                    CopyOptions { metadata, tags, edit: Some(edit_of(edit)), ..CopyOptions::default() };
+                let mut edit = edit_of(edit);
+                self.sources.name_in(&mut edit, key, 0);
+                let options = CopyOptions { metadata, tags, edit: Some(edit), ..CopyOptions::default() };
                 let condition = Condition { if_to_version: Some(if_version), ..Condition::default() };
-                client
-                    .copy_with(reference_to(from)?, &self.path(key), condition, &options)
-                    .await
-                    .map(committed_as)
+                let info =
+                    client.copy_with(reference_to(from)?, &self.path(key), condition, &options).await?;
+                self.sources.forget(key);
+                Ok(committed_as(info))
             }
             Mutation::SetAttributes { key, attributes, if_version } => {
                 let set = client.set_attributes(&self.path(key), attributes, if_version).await?;
@@ -177,7 +202,7 @@ impl Store for Cluster {
 
     async fn upload(&self, key: &str, expected: u64) -> StoreResult<Box<dyn Upload>> {
         let writer = self.client.write(&self.path(key), expected, None).await?;
-        Ok(Box::new(ClusterUpload::new(writer, Vec::new(), self.upload_memory.clone())))
+        Ok(Box::new(ClusterUpload::new(self.clone(), key, writer, Vec::new())))
     }
 
     async fn changes(&self, after: u64) -> StoreResult<FeedPage> {
@@ -247,17 +272,6 @@ fn edit_of(mark: Option<EditMark>) -> v1::Edit {
     let writer_id = mark.writer_id.map(Vec::from).unwrap_or_default().into();
     let seed = mark.seed.map(Vec::from).unwrap_or_default().into();
     v1::Edit { writer_id, keeps_attributes: mark.keeps_attributes, seed, ..v1::Edit::default() }
-}
-
-fn put_options(labels: &Labels, if_version: Option<u64>, edit: Option<EditMark>) -> PutOptions {
-    PutOptions {
-        edit: Some(edit_of(edit)),
-        if_version,
-        content_type: labels.content_type.clone(),
-        user_metadata: labels.metadata.clone(),
-        tags: labels.tags.clone(),
-        ..PutOptions::default()
-    }
 }
 
 fn committed(done: v1::CommitUploadResponse, edit: Option<EditMark>) -> Committed {

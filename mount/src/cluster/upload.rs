@@ -2,24 +2,25 @@
 
 use async_trait::async_trait;
 use bytes::BytesMut;
-use dfs_client::{Memory, PutOptions, StoredChunk, Writer};
+use dfs_client::{PutOptions, StoredChunk, Writer};
 
 use super::locks::id_of;
-use super::{committed, put_options};
+use super::{Cluster, committed};
 use crate::draft::blocking;
 use crate::store::{Committed, EditMark, Labels, Lease, StoreResult, Upload};
 
 pub(super) struct ClusterUpload {
+    cluster: Cluster,
+    key: String,
     writer: Writer,
     old: Vec<StoredChunk>,
-    memory: Memory,
     /// Of the whole content, by which `sync` compares files. None once a chunk was kept.
     hasher: Option<blake3::Hasher>,
 }
 
 impl ClusterUpload {
-    pub fn new(writer: Writer, old: Vec<StoredChunk>, memory: Memory) -> Self {
-        Self { writer, old, memory, hasher: Some(blake3::Hasher::new()) }
+    pub fn new(cluster: Cluster, key: &str, writer: Writer, old: Vec<StoredChunk>) -> Self {
+        Self { cluster, key: key.to_owned(), writer, old, hasher: Some(blake3::Hasher::new()) }
     }
 }
 
@@ -31,7 +32,7 @@ impl Upload for ClusterUpload {
                 hasher.update(&chunk);
             });
         }
-        let permit = self.memory.take(chunk.len() as u64).await;
+        let permit = self.cluster.upload_memory.take(chunk.len() as u64).await;
         self.writer.push(chunk, permit).await
     }
 
@@ -47,9 +48,16 @@ impl Upload for ClusterUpload {
         edit: Option<EditMark>,
         lease: Option<Lease>,
     ) -> StoreResult<Committed> {
-        let Self { writer, hasher, .. } = *self;
+        let Self { cluster, key, writer, hasher, .. } = *self;
+        // An edit of the old chunks has no hash by which the server could tell it from its lookalikes.
+        let size = hasher.as_ref().map_or(0, blake3::Hasher::count);
         let hash = hasher.map(|hasher| *hasher.finalize().as_bytes());
-        let options = PutOptions { lease: lease.map(id_of), ..put_options(labels, Some(if_version), edit) };
-        writer.commit_in_full(hash, &options).await.map(|done| committed(done, edit))
+        let options = PutOptions {
+            lease: lease.map(id_of),
+            ..cluster.put_options((&key, size), labels, Some(if_version), edit)
+        };
+        let done = writer.commit_in_full(hash, &options).await?;
+        cluster.sources.forget(&key);
+        Ok(committed(done, edit))
     }
 }

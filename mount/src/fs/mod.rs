@@ -241,7 +241,7 @@ impl FileSystem {
         Ok(state)
     }
 
-    fn path(&self, number: u64) -> Result<String> {
+    pub fn path(&self, number: u64) -> Result<String> {
         Ok(self.tree().inodes.get(number)?.path.clone())
     }
 

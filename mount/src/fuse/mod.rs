@@ -16,10 +16,12 @@ use fuser::Notifier;
 
 use crate::callers::Callers;
 use crate::fs::FileSystem;
+use crate::sources::Sources;
 
 pub(crate) struct Adapter {
     pub fs: Arc<FileSystem>,
     pub callers: Arc<Callers>,
+    pub sources: Arc<Sources>,
     /// Set before the session runs.
     pub notifier: Arc<OnceLock<Notifier>>,
 }

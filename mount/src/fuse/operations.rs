@@ -183,6 +183,10 @@ impl AsyncFilesystem for Adapter {
         };
         let (stat, handle) = self.run_holding(context, "create", call, holdings).await?;
         self.callers.opened(stat.number, handle, context.pid());
+        if let Ok(key) = self.fs.path(stat.number) {
+            self.sources.forget(&key);
+            self.sources.writes(context.pid(), || Some(key));
+        }
         Ok((entry(&stat), opened(handle, true)))
     }
 
@@ -247,6 +251,11 @@ impl AsyncFilesystem for Adapter {
         let handle = outcome?;
         if access != Access::Read {
             self.callers.opened(ino.0, handle, thread);
+        } else if let (Ok(key), Some(size)) = (self.fs.path(ino.0), self.fs.size(ino.0)) {
+            self.sources.opened_for_reading(thread, handle, key, size);
+        }
+        if access == Access::Truncate {
+            self.sources.writes(thread, || self.fs.path(ino.0).ok());
         }
         Ok(opened(handle, !is_stale))
     }
@@ -260,6 +269,7 @@ impl AsyncFilesystem for Adapter {
         _: bool,
     ) -> Result<()> {
         self.callers.released(ino.0, handle.0);
+        self.sources.released(handle.0);
         self.fs.release(ino.0, handle.0).await;
         Ok(())
     }
@@ -299,6 +309,7 @@ impl AsyncFilesystem for Adapter {
             return outcome.map(|()| length).map_err(|errno| Errno::from_i32(errno.0));
         }
         self.callers.wrote(ino.0, handle.0, context.pid());
+        self.sources.writes(context.pid(), || self.fs.path(ino.0).ok());
         let appends = flags.0 & libc::O_APPEND != 0;
         let call = move |fs: Arc<FileSystem>| async move {
             if appends {
@@ -323,6 +334,7 @@ impl AsyncFilesystem for Adapter {
         owner: LockOwner,
     ) -> Result<()> {
         let (callers, thread) = (Arc::clone(&self.callers), context.pid());
+        self.sources.closed(thread, handle.0);
         let is_last = async move { callers.is_last_close(ino.0, handle.0, thread).await };
         let call = move |fs: Arc<FileSystem>| async move {
             let flushed = fs.flush(ino.0, handle.0, is_last).await;
