@@ -140,10 +140,13 @@ impl DataPlane {
         let sealed_length = next.header.sealed_length;
         let grant = self.grants.admit_put(&next.header.grant, key.realm, key.chunk, sealed_length)?;
         let target = Target { store: self.node.store()?, key, sealed_length, epoch: grant.epoch };
-        let shard = shard.clone();
-        self.pool
-            .run(move || target.store_hashed(&shard.parts().collect::<Vec<_>>(), shard.groups()))
-            .await?;
+        let (shard, node) = (shard.clone(), self.node.clone());
+        // The store would keep a rotten copy that nobody has quarantined yet.
+        let storing = move || match target.touch_if_held(&node.faults)? {
+            true => Ok(()),
+            false => target.store_hashed(&shard.parts().collect::<Vec<_>>(), shard.groups()),
+        };
+        self.pool.run(storing).await?;
         let receipt = self.node.receipt(key.realm, grant.scope, grant.epoch, key.chunk, sealed_length)?;
         Ok(Forwarded { receipts: vec![receipt.into()], failures: Vec::new() })
     }

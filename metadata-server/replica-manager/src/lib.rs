@@ -4,7 +4,7 @@
 //!
 //! - `seam`, `node_control`: what it needs. `settings`, `manager`: how it is made.
 //! - `registration`, `heartbeat`: what nodes tell it. [`node_registry`]: what it remembers of that.
-//! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`, `sole_copies`: how it
+//! - `node_table`, `node_rows`, `grants`, `shard_receipts`, `probe`, `challenge`, `listed_copies`, `deduplication`: how it
 //!   addresses nodes, and checks what they say. Puts and reads use these too.
 //! - `workers`: the background work of one leadership.
 //! - `status`, `fault_tolerance`, `coding_obstacles`, `rebalancing`, `recovery`, `removal`, `repair_events`: what it tells operators.
@@ -13,6 +13,7 @@ pub mod node_registry;
 
 mod challenge;
 mod coding_obstacles;
+mod deduplication;
 mod fault_tolerance;
 mod grants;
 mod heartbeat;
@@ -32,7 +33,6 @@ mod seam;
 mod settings;
 mod shard_receipts;
 mod silence;
-mod sole_copies;
 mod status;
 mod telemetry;
 mod workers;

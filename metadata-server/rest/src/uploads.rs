@@ -179,14 +179,15 @@ fn placeholder(upload: &[u8], index: u32) -> bytes::Bytes {
 /// Commit an upload
 ///
 /// Makes the version visible, if enough copies of every chunk are confirmed. A success means that the version consists of
-/// exactly the chunks that this call names. The call can be repeated with the same chunks, and then gets the first answer again.
+/// exactly the chunks that this call names. The call can be repeated with the same chunks and metadata, and then gets the first
+/// answer again. With others it gets `manifest_mismatch`.
 ///
 /// After a refused commit, the next one may name other chunks. In a file of more than 1,024 chunks, only those of the last
 /// page of 1,024 can change; otherwise the answer is `manifest_mismatch`, and you must begin a new upload. Below feature level 12,
 /// no chunk can change after a refusal.
 ///
-/// The leader reads the end of each chunk, and refuses a `secret` that does not open it. It cannot tell for chunks of which no
-/// chunk server returns a replica within 2 seconds for each page. A wrong secret then makes an unreadable file.
+/// The leader reads the end of each chunk, and refuses a `secret` that does not open it. If chunk servers do not return
+/// all of them within 2 seconds for each page, the response is 503. Repeat the call, and the check goes on with the rest.
 #[utoipa::path(post, path = "/commit_upload", tag = "uploads", operation_id = "commit_upload", request_body = CommitUpload,
     params(
         ("if-match" = Option<String>, Header, description = "answer 412 unless the path has one of these versions; `*`: any"),
@@ -325,7 +326,7 @@ pub async fn get_upload(Plain(asked): Plain, InPath(id): InPath<UploadId>) -> An
 
 /// Abort an upload
 ///
-/// Its chunks are deleted, unless other files need them. An upload that nobody goes on with ends after a day.
+/// Its chunks are deleted within a day, unless other files need them. An upload that nobody goes on with ends after a day.
 #[utoipa::path(delete, path = "/uploads/{id}", tag = "uploads", operation_id = "abort_upload",
     params(("id" = String, Path, description = "upload id")),
     responses((status = 200, description = "Aborted.", body = UploadAborted), OfUploadAbort))]

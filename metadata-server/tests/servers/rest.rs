@@ -72,6 +72,9 @@ async fn the_walk() {
         }],
         "if_version": 0,
     });
+    let unchecked = server.rest("POST", "/commit_upload", key, commit.to_string()).await;
+    assert_eq!(unchecked.status, 503, "no node shows the chunk: {}", unchecked.text);
+    server.fleet.contents.lock().unwrap().insert(sealed.id, sealed.bytes.clone());
     let done = server.rest("POST", "/commit_upload", key, commit.to_string()).await;
     assert_eq!(done.status, 200, "{}", done.text);
     assert_eq!((&done.json["copies"], &done.json["target"]), (&json!(3), &json!(3)));

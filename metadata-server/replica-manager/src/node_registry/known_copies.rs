@@ -15,6 +15,9 @@ pub(super) const NO_QUESTIONS_MS: u64 = 10_000;
 /// Open uploads of which the leader knows how many chunks were confirmed.
 pub(super) const MAX_CONFIRMED_UPLOADS: usize = 1024;
 
+/// Enough for 16 pages whose checks take several calls.
+const MAX_CHECKED_SECRETS: usize = 16_384;
+
 /// Listed chunks that a node's whole inventory did not show.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Absence {
@@ -134,6 +137,19 @@ impl NodeRegistry {
             confirmed.pop_first();
         }
         confirmed.insert(upload, to);
+    }
+
+    /// Whether a secret was found to open its chunk, in a call that could not check all of its page.
+    pub fn is_secret_checked(&self, hash: &[u8; 32]) -> bool {
+        self.lock().checked_secrets.contains(hash)
+    }
+
+    pub fn note_checked_secrets(&self, hashes: Vec<[u8; 32]>) {
+        let checked = &mut self.lock().checked_secrets;
+        if checked.len() + hashes.len() > MAX_CHECKED_SECRETS {
+            checked.clear();
+        }
+        checked.extend(hashes);
     }
 
     /// Whether the node's word that it lacks a chunk is not acted on now.

@@ -8,6 +8,7 @@
 //! - [`census`]: how many disks, machines and zones may fail
 //! - [`room_on_nodes`]: how much a node may still get
 //! - [`reservations`]: room on nodes that was promised to uploads and copies
+//! - [`put_again`]: chunks in the trash that a put is storing again
 //! - [`read_load`]: which copy a reader is sent to first
 //! - [`waiting`]: servers that the cluster does not take in
 //! - [`nodes_ahead`]: nodes that show that the metadata went back in time
@@ -19,6 +20,7 @@ pub mod health;
 pub mod heartbeats;
 pub mod known_copies;
 pub mod nodes_ahead;
+pub mod put_again;
 pub mod read_load;
 pub mod registry;
 pub mod reservations;

@@ -16,6 +16,7 @@ use metadata_core::rows::ChunkKey;
 use super::census::Census;
 use super::health::NodeHealth;
 use super::known_copies::Absence;
+use super::put_again::PlanTimes;
 use super::read_load::{ChunkToRead, ReadLoad, ReaderLocation};
 use super::reservations::Reservations;
 
@@ -96,6 +97,10 @@ pub(super) struct Known {
     pub(super) census: Option<Census>,
     /// Of how many chunks of an open upload, from its beginning on, the copies were confirmed.
     pub(super) confirmed: BTreeMap<UploadId, u32>,
+    /// Hashes of an upload, a chunk and a secret that opens it.
+    pub(super) checked_secrets: BTreeSet<[u8; 32]>,
+    /// By the position at which the chunk got into the trash.
+    pub(super) put_again: BTreeMap<(u64, ChunkKey), PlanTimes>,
 }
 
 /// Cheap to clone; all clones share what is known.

@@ -23,11 +23,13 @@ const BATCH: usize = MAX_CHUNKS_PER_BACKGROUND_COMMAND;
 pub struct TrashPurger {
     manager: Arc<ReplicaManager>,
     after: Option<v1::TrashedChunk>,
+    /// The cursor from before the first chunk that was spared for a put. The scan returns there when it has reached the end.
+    revisit: Option<Option<v1::TrashedChunk>>,
 }
 
 impl TrashPurger {
     pub fn new(manager: Arc<ReplicaManager>) -> Self {
-        Self { manager, after: None }
+        Self { manager, after: None, revisit: None }
     }
 }
 
@@ -43,10 +45,20 @@ impl Work for TrashPurger {
         let mut chunks = query::trash_due(&view, before, self.after.as_ref(), BATCH)?;
         let held_from = query::trash_held_from(&view, query::clock(&view)?.cluster_ms)?;
         chunks.retain(|trashed| trashed.since < held_from);
-        let Some(last) = chunks.last().cloned() else { return Ok(timing.pause()) };
+        let Some(last) = chunks.last().cloned() else {
+            if let Some(before_spared) = self.revisit.take() {
+                self.after = before_spared;
+            }
+            return Ok(timing.pause());
+        };
         drop(view);
+        if self.manager.registry.spare_put_again(&mut chunks, timing.trash_period_ms, self.manager.now()) {
+            self.revisit.get_or_insert_with(|| self.after.clone());
+        }
         let proposed = chunks.len() as u64;
-        if self.manager.propose(Kind::PurgeChunks(v1::PurgeChunks { chunks })).await?.count == proposed {
+        if proposed == 0
+            || self.manager.propose(Kind::PurgeChunks(v1::PurgeChunks { chunks })).await?.count == proposed
+        {
             self.after = Some(last);
         }
         Ok(Next::Now)

@@ -41,6 +41,15 @@ struct Chosen {
     each: u64,
 }
 
+/// What the cluster has of the chunks of a plan.
+#[derive(Default)]
+struct ListedChunks {
+    /// With their lengths. Enough nodes surely have a good copy now.
+    stored: BTreeSet<(ChunkId, u64)>,
+    /// A chunk has only one stripe, so apply would ignore new shards and count on the old ones. These are written as replicas.
+    with_other_code: BTreeSet<ChunkId>,
+}
+
 impl Session {
     pub(crate) async fn plan_chunks(
         &self,
@@ -81,7 +90,8 @@ impl Session {
             let realm = RealmId::from_slice(&row.realm_id)?;
             let policy = row.policy.unwrap_or_default();
             let probed = if self.may_deduplicate(row)? { &request.sealed[..] } else { &[] };
-            let stored = self.stored_already(&table, view, realm, &policy, probed).await?;
+            let ListedChunks { stored, with_other_code } =
+                self.look_up(&table, view, realm, &policy, probed).await?;
             self.exclude_stalled(&table, &policy, &mut exclude);
             let striping = match direct_code(row) {
                 Some(code) => {
@@ -112,8 +122,10 @@ impl Session {
                     piece_bytes: chunk.sealed_length,
                 });
                 let order = NodeOrder { seed: &seed, load };
-                let stripe =
-                    striping.as_ref().map(|planning| self.choose_stripe(planning, chunk, &bytes, order));
+                let stripe = striping
+                    .as_ref()
+                    .filter(|_| !with_other_code.contains(&chunk_id))
+                    .map(|planning| self.choose_stripe(planning, chunk, &bytes, order));
                 let replicas = || self.choose(&table, &policy, chunk.sealed_length, &exclude, &bytes, order);
                 let (code, nodes, each) = match stripe.transpose()?.flatten() {
                     Some((nodes, each)) if self.are_healthy(&nodes) => (policy.erasure(), nodes, each),
@@ -162,27 +174,34 @@ impl Session {
         Ok(v1::PlanChunksResponse { secrets, plans, position: view.position().0 })
     }
 
-    /// Those of the chunks, with their lengths, of which enough nodes surely have a good copy now.
-    async fn stored_already(
+    async fn look_up(
         &self,
         table: &Arc<NodeTable>,
         view: &StateView,
         realm: RealmId,
         policy: &v1::Policy,
         sealed: &[v1::SealedChunk],
-    ) -> Result<BTreeSet<(ChunkId, u64)>, DfsError> {
+    ) -> Result<ListedChunks, DfsError> {
         if sealed.is_empty() {
-            return Ok(BTreeSet::new());
+            return Ok(ListedChunks::default());
         }
         let min_ack = policy.min_ack as usize;
         let recovered_at = query::recovered_at(view)?;
-        let mut listed = Vec::with_capacity(sealed.len());
+        let (mut listed, mut with_other_code) = (Vec::with_capacity(sealed.len()), BTreeSet::new());
         for chunk in sealed {
             plain_length(chunk.sealed_length)?;
             let key = ChunkKey { realm, chunk: ChunkId::from_slice(&chunk.chunk_id)? };
+            let Some(mut have) = query::chunk(view, key)? else { continue };
+            if have.own_stripe().is_some_and(|stripe| Some(stripe.code) != policy.erasure()) {
+                with_other_code.insert(key.chunk);
+            }
             // A chunk in trash may be deleted before a page references it.
-            let wanted = query::chunk(view, key)?.filter(|have| !chunk.must_send && have.wanted > 0);
-            let Some(mut have) = wanted else { continue };
+            if have.wanted == 0 {
+                self.parts().registry.note_put_again(have.trash_since, key, self.operations.now());
+            }
+            if chunk.must_send || have.wanted == 0 {
+                continue;
+            }
             // After a recovery, copies that only the older state knows may be gone. Apply does not count them either.
             have.retain_pieces(|copy| copy.epoch >= recovered_at);
             // A file that wants replicas may be for readers that know no shards.
@@ -192,7 +211,8 @@ impl Session {
             listed.push(have);
         }
         let stored = self.replicas().safe_to_deduplicate(table, &view_of(view), &listed, min_ack).await;
-        Ok(stored.into_iter().map(|have| (have.key.chunk, have.sealed_length)).collect())
+        let stored = stored.into_iter().map(|have| (have.key.chunk, have.sealed_length)).collect();
+        Ok(ListedChunks { stored, with_other_code })
     }
 
     /// Checks the caller again if no majority has heard this leader lately. Then another one may lead, and may have revoked
@@ -340,7 +360,7 @@ impl Session {
 
     /// Whether a node that takes no chunks now may do so in a moment: it has not found this leader yet and is not overdue,
     /// or it has just been heard again.
-    fn is_awaited(&self, at: &NodeAt) -> bool {
+    pub(super) fn is_awaited(&self, at: &NodeAt) -> bool {
         let (registry, times, now) =
             (&self.parts().registry, self.replicas().liveness, self.operations.now());
         !at.takes_chunks()

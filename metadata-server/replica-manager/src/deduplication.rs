@@ -1,7 +1,7 @@
 //! Which chunks a put may be deduplicated onto.
 //!
-//! A copy can rot unnoticed until the next scrub. If it has no spare, nothing could repair it, although the writer holds the
-//! good bytes at this moment. So its node reads and hashes it first. A copy that is bad, or not verified in time, is sent again.
+//! Copies can rot unnoticed until the next scrub, all of them too. The writer holds the good bytes at this moment, so nodes read
+//! and hash as many copies as its acknowledgement promises. A chunk whose copies are bad, or not verified in time, is sent again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -21,7 +21,7 @@ const VERIFY_LIMIT: Duration = Duration::from_secs(2);
 const CHUNKS_PER_PROBE: usize = 4;
 
 impl ReplicaManager {
-    /// Those of the chunks that have `min_ack` copies now, and either a spare or a verified one.
+    /// Those of the chunks that have `min_ack` verified copies now, or shards that count as so many.
     pub async fn safe_to_deduplicate<'a>(
         self: &Arc<Self>,
         table: &Arc<NodeTable>,
@@ -30,33 +30,29 @@ impl ReplicaManager {
         min_ack: usize,
     ) -> Vec<&'a ChunkView> {
         let unconfirmed = self.confirm_copies(table, view, chunks, min_ack).await;
-        let mut safe = Vec::new();
-        let mut sole: BTreeMap<u32, (&NodeAt, BTreeSet<ChunkKey>)> = BTreeMap::new();
-        for chunk in chunks {
-            match unconfirmed.present(table, chunk) {
-                present if present < min_ack.max(1) => {}
-                // A stripe without a spare shard has no such replica, and is sent again.
-                1 => {
-                    let mut there =
-                        chunk.copies.iter().filter(|copy| unconfirmed.is_there(table, chunk.key, copy));
-                    if let Some(at) = there.next().and_then(|copy| table.holder(copy)) {
-                        sole.entry(at.row.incarnation_number)
-                            .or_insert((at, BTreeSet::new()))
-                            .1
-                            .insert(chunk.key);
-                    }
-                }
-                _ => safe.push(chunk),
+        let mut asked: BTreeMap<u32, (&NodeAt, BTreeSet<ChunkKey>)> = BTreeMap::new();
+        // A stripe without a spare shard is never enough.
+        let needed = |chunk: &ChunkView| min_ack.max(if chunk.own_stripe().is_some() { 2 } else { 1 });
+        for chunk in chunks.iter().filter(|chunk| unconfirmed.present(table, chunk) >= needed(chunk)) {
+            let most = if chunk.own_stripe().is_some() { usize::MAX } else { needed(chunk) };
+            let pieces = chunk
+                .pieces()
+                .filter(|(key, copy)| unconfirmed.is_there(table, *key, copy))
+                .filter_map(|(key, copy)| Some((key, table.holder(copy)?)))
+                .filter(|(_, at)| self.registry.takes_questions(&at.node, self.now()));
+            for (key, at) in pieces.take(most) {
+                asked.entry(at.row.incarnation_number).or_insert((at, BTreeSet::new())).1.insert(key);
             }
         }
-        let verified = join_all(sole.into_values().map(|(at, keys)| self.verified_at(at, keys))).await;
-        let verified: BTreeSet<ChunkKey> = verified.into_iter().flatten().collect();
-        safe.extend(chunks.iter().filter(|chunk| verified.contains(&chunk.key)));
-        safe
+        let verified = join_all(asked.into_values().map(|(at, keys)| self.verified_at(at, keys))).await;
+        let verified: BTreeSet<(u32, ChunkKey)> = verified.into_iter().flatten().collect();
+        let good =
+            |chunk: &ChunkView| chunk.copies_where(|key, copy| verified.contains(&(copy.holder.number, key)));
+        chunks.iter().filter(|chunk| good(chunk) as usize >= needed(chunk)).collect()
     }
 
     /// Those of the chunks whose bytes on this node hash to their id. The node quarantines and reports the others.
-    async fn verified_at(&self, at: &NodeAt, keys: BTreeSet<ChunkKey>) -> Vec<ChunkKey> {
+    async fn verified_at(&self, at: &NodeAt, keys: BTreeSet<ChunkKey>) -> Vec<(u32, ChunkKey)> {
         let (deadline, mut good) = (Instant::now() + VERIFY_LIMIT, Vec::new());
         for batch in Vec::from_iter(keys).chunks(CHUNKS_PER_PROBE) {
             let request = v1::ProbeRequest {
@@ -71,11 +67,15 @@ impl ReplicaManager {
                     good.extend(
                         results
                             .filter(|(_, result)| result.state() == v1::ProbeState::Present)
-                            .map(|(key, _)| *key),
+                            .map(|(key, _)| (at.row.incarnation_number, *key)),
                     );
                 }
                 Err(error) => {
                     tracing::debug!(node = %at.node, code = %error.code, %error, "the node has not verified its copies");
+                    // Its disk may hang. Otherwise every plan would wait for it.
+                    if good.is_empty() {
+                        self.registry.gave_no_answer(&at.node, self.now());
+                    }
                     break;
                 }
             }
