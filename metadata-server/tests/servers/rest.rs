@@ -81,6 +81,13 @@ async fn the_walk() {
     let again = server.rest("POST", "/commit_upload", key, commit.to_string()).await;
     assert_eq!((again.status, &again.json["version"]), (200, &done.json["version"]), "{}", again.text);
 
+    for (field, value) in [("content_type", json!("text/html")), ("user_metadata", json!({"a": "b"}))] {
+        let mut other = commit.clone();
+        other[field] = value;
+        let refused = server.rest("POST", "/commit_upload", key, other.to_string()).await;
+        assert_eq!((refused.status, text(&refused.json["code"])), (409, "manifest_mismatch"), "{field}");
+    }
+
     let id = text(&done.json["file_id"]);
     let file = server.rest("GET", &format!("/files/{id}"), key, "").await;
     assert_eq!(file.status, 200, "{}", file.text);

@@ -1,5 +1,5 @@
 //! CommitUpload: makes an upload the current version of its name, or changes nothing. A repeated commit gets
-//! the same answer until the epoch floor has passed the first one, if it names the same content.
+//! the same answer until the epoch floor has passed the first one, if it names the same content and metadata.
 
 use dfs_proto::v1;
 use dfs_types::{ErrorCode, FileId};
@@ -30,6 +30,9 @@ pub(super) fn check(c: &v1::CommitUpload) -> Check {
     }
     if !c.chunk_list_hash.is_empty() {
         forms::hash(&c.chunk_list_hash, "hash of the list of chunks")?;
+    }
+    if !c.metadata_hash.is_empty() {
+        forms::hash(&c.metadata_hash, "hash of the metadata")?;
     }
     if let Some(page) = &c.last_page {
         append_page::check(page)?;
@@ -146,6 +149,9 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::CommitUpload) -> OpResult {
     if !upload.multipart && ctx.feature_level()? >= features::RELEASE_0_12 {
         upload.chunk_list_hash = c.chunk_list_hash.clone();
     }
+    if ctx.feature_level()? >= features::RELEASE_0_13 {
+        upload.metadata_hash = c.metadata_hash.clone();
+    }
     uploads::bury(ctx, id, &upload, v1::UploadState::Committed, Some(result.clone()))?;
     // Each commit leaves a row that answers repetitions, so each deletes up to two old ones.
     uploads::forget_tombstones(ctx, 2)?;
@@ -158,6 +164,11 @@ fn check_repetition(c: &v1::CommitUpload, committed: &v1::UploadRow) -> Result<(
     let has_other_totals = (c.chunks, c.size) != (committed.chunks, committed.bytes);
     if !committed.chunk_list_hash.is_empty() && (names_other_chunks || has_other_totals) {
         let message = "the upload was committed with other chunks: begin a new upload to store these";
+        return refuse(ErrorCode::ManifestMismatch, message);
+    }
+    if !committed.metadata_hash.is_empty() && c.metadata_hash != committed.metadata_hash {
+        let message = "the upload was committed with another content type, user metadata, tags or lock: begin a new \
+                       upload to store these";
         return refuse(ErrorCode::ManifestMismatch, message);
     }
     Ok(())

@@ -132,6 +132,7 @@ pub(crate) fn bury(
         created_unix_ms: row.created_unix_ms,
         result,
         parts_hash: row.parts_hash.clone(),
+        metadata_hash: row.metadata_hash.clone(),
         ..Default::default()
     };
     let tombstone = match row.chunk_list_hash.clone() {

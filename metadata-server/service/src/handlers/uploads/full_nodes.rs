@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use cluster_health::more_space::SpaceOptions;
-use cluster_health::{Remedy, Setup};
+use cluster_health::{Remedy, Setup, text};
 use dfs_proto::v1;
 use dfs_types::{DfsError, ErrorCode, NodeId, Step};
 use metadata_core::placement::{Candidate, place};
@@ -52,12 +52,30 @@ impl Session {
             names += &format!(" and {} more", full.len() - MAX_NAMED);
         }
         let message = format!("a chunk of {sealed_length} bytes needs space {lack} (full: {names})");
-        let steps = self.ways_to_space(table, needed, domains(&all))?;
+        Err(self.no_space(message, table, needed, domains(&all))?)
+    }
+
+    /// The refusal with this cause, and with the ways out.
+    pub(super) fn no_space(
+        &self,
+        mut message: String,
+        table: &NodeTable,
+        min_ack: usize,
+        domains: usize,
+    ) -> Result<DfsError, DfsError> {
+        let garbage = query::counters(&self.local()?)?.trash_bytes;
+        if garbage > 0 {
+            message += &format!(
+                ". Garbage collection is about to free {} for each copy, so retry in a few minutes. Otherwise",
+                text::size(garbage)
+            );
+        }
+        let steps = self.ways_to_space(table, min_ack, domains)?;
         let wording = format!(
             ": {}. Deleted files keep their space until the trash is purged",
             Setup::default().word(&steps)
         );
-        Err(DfsError::new(ErrorCode::NoSpace, message).with_remedy(wording, steps))
+        Ok(DfsError::new(ErrorCode::NoSpace, message).with_remedy(wording, steps))
     }
 
     fn ways_to_space(

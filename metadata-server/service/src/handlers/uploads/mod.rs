@@ -7,6 +7,7 @@ pub(crate) mod stalled_nodes;
 mod stripes;
 pub(crate) mod transaction;
 
+mod abort;
 mod chunk_list;
 mod chunk_secrets;
 mod deferred;
@@ -18,3 +19,4 @@ mod pages;
 mod realms;
 mod restore;
 mod sampled_placement;
+mod space_check;

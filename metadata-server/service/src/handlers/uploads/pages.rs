@@ -23,32 +23,40 @@ struct CheckedChunk {
     entry: Entry,
     secret: Secret<32>,
     /// Where it is stored: one location for each node. Empty if no node that took it is still there.
-    stored: Vec<v1::StoredAt>,
-    stripe: Option<v1::NewStripe>,
+    locations: v1::StoredAtList,
 }
 
 /// Checks the receipts of one page. A receipt may cover many chunks, and is verified once.
-struct ReceiptCheck<'a> {
+pub(super) struct ReceiptCheck<'a> {
     operations: &'a Operations,
     table: NodeTable,
     upload: UploadId,
     realm: RealmId,
     /// With which the upload may write shards.
-    code: Option<ErasureCode>,
+    pub code: Option<ErasureCode>,
     verified: BTreeMap<&'a [u8], Option<VerifiedReceipt>>,
 }
 
 impl<'a> ReceiptCheck<'a> {
+    pub fn new(operations: &'a Operations, table: NodeTable, upload: UploadId, realm: RealmId) -> Self {
+        Self { operations, table, upload, realm, code: None, verified: BTreeMap::new() }
+    }
+
+    fn chunk(&mut self, chunk: &'a v1::PageChunk) -> Result<CheckedChunk, DfsError> {
+        let secret = Secret::from_slice(&chunk.secret)
+            .ok_or_else(|| DfsError::new(ErrorCode::InvalidArgument, "the secret must be 32 bytes"))?;
+        let (entry, locations) = self.locations(chunk)?;
+        Ok(CheckedChunk { entry, secret, locations })
+    }
+
     /// # Errors
     /// `receipt_refused` if a receipt is forged, or about other chunks.
-    fn chunk(&mut self, chunk: &'a v1::PageChunk) -> Result<CheckedChunk, DfsError> {
+    pub fn locations(&mut self, chunk: &'a v1::PageChunk) -> Result<(Entry, v1::StoredAtList), DfsError> {
         let chunk_id = ChunkId::from_slice(&chunk.chunk_id)?;
         if !(1..=MAX_CHUNK_BYTES).contains(&chunk.size) {
             let text = format!("size {} is not 1 to {MAX_CHUNK_BYTES}", chunk.size);
             return Err(DfsError::new(ErrorCode::InvalidArgument, text));
         }
-        let secret = Secret::from_slice(&chunk.secret)
-            .ok_or_else(|| DfsError::new(ErrorCode::InvalidArgument, "the secret must be 32 bytes"))?;
         if chunk.receipts.len() > MAX_RECEIPTS_PER_CHUNK {
             let text = format!("at most {MAX_RECEIPTS_PER_CHUNK} receipts");
             return Err(DfsError::new(ErrorCode::LimitExceeded, text));
@@ -76,7 +84,7 @@ impl<'a> ReceiptCheck<'a> {
             }
             None => None,
         };
-        Ok(CheckedChunk { entry, secret, stored, stripe })
+        Ok((entry, v1::StoredAtList { stored, stripe }))
     }
 
     /// None if the data directory that gave the receipt is gone.
@@ -143,10 +151,10 @@ impl Session {
         let chunks = self.check_page(id, &target.row, &target.view, first_index, chunks)?;
         let key = self.keys_of(target)?.key;
         let (mut entries, mut secrets, mut locations) = (Vec::new(), Vec::new(), Vec::new());
-        for CheckedChunk { entry, secret, stored, stripe } in chunks {
+        for CheckedChunk { entry, secret, locations: shown } in chunks {
             entries.push(entry);
             secrets.push(secret);
-            locations.push(v1::StoredAtList { stored, stripe });
+            locations.push(shown);
         }
         let clear = clear_list::encode(&entries);
         let sealed = seal_page(&key, &id, first_index, &clear, &secrets, self.parts().keyring.entropy())?;
@@ -170,19 +178,14 @@ impl Session {
         first_index: u32,
         page: &[v1::PageChunk],
     ) -> Result<Vec<CheckedChunk>, DfsError> {
-        let mut check = ReceiptCheck {
-            operations: &self.operations,
-            table: NodeTable::load(self.replicas(), view)?,
-            upload: id,
-            realm: RealmId::from_slice(&row.realm_id)?,
-            code: direct_code(row),
-            verified: BTreeMap::new(),
-        };
+        let (table, realm) = (NodeTable::load(self.replicas(), view)?, RealmId::from_slice(&row.realm_id)?);
+        let mut check =
+            ReceiptCheck { code: direct_code(row), ..ReceiptCheck::new(&self.operations, table, id, realm) };
         let (mut chunks, mut gone) = (Vec::with_capacity(page.len()), Vec::new());
         for (place, chunk) in page.iter().enumerate() {
             let index = first_index.saturating_add(place as u32);
             let checked = check.chunk(chunk).map_err(|error| error.context(format!("chunk {index}")))?;
-            if checked.stored.is_empty() && !chunk.receipts.is_empty() {
+            if checked.locations.stored.is_empty() && !chunk.receipts.is_empty() {
                 gone.push(ChunkNeed { index, need: Need::Send });
             }
             chunks.push(checked);

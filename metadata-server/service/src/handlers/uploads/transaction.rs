@@ -1,4 +1,4 @@
-//! The calls about uploads: begin, look at, commit and abort. They check the request and propose a command.
+//! The calls about uploads: begin, look at and commit. They check the request and propose a command.
 //! What the command changes in the state is in `metadata_core::ops`, for a commit in `ops/commit_upload.rs`.
 
 use std::collections::BTreeMap;
@@ -238,6 +238,11 @@ impl Session {
             sealed_tags,
             edit: request.edit && !request.multipart,
         };
+        // The first plan refuses a file of one chunk.
+        let size = begin.size.unwrap_or(begin.expected_size);
+        if !request.shares_chunks && (request.first_plan.is_none() || size > chunk_bytes_at(0)) {
+            self.must_fit(&view, &request.mutation, &bucket, &begin)?;
+        }
         let deferral = match request.may_defer {
             true => self.defer(&view, &request.mutation, &begin).await?,
             false => None,
@@ -352,6 +357,7 @@ impl Session {
             ));
         }
         let open = row.state() == v1::UploadState::Open;
+        let metadata_hash = self.metadata_hash(view, &request)?;
         let chunks = if deferred.is_some() { deferred_chunks } else { &request.last_page[..] };
         let page = if open { self.last_page(&target, chunks)? } else { None };
         let commit = if open {
@@ -407,6 +413,7 @@ impl Session {
             if_version: request.if_version,
             origin: self.permitted_origin(request.origin)?,
             lock: request.lock,
+            metadata_hash,
             ..commit
         };
         let kind = match deferred {
@@ -422,6 +429,33 @@ impl Session {
         }
         self.parts().registry.upload_over(id);
         Ok(self.commit_response(&row.bucket_id, &row.key, result))
+    }
+
+    /// What a repetition of this commit must name again. It is keyed, because the metadata is stored only sealed. The SDK's
+    /// deferred commits go without it: they are many, and are repeated only under their request id.
+    fn metadata_hash(
+        &self,
+        view: &StateView,
+        request: &v1::CommitUploadRequest,
+    ) -> Result<bytes::Bytes, DfsError> {
+        if request.deferred.is_some() {
+            return Ok(bytes::Bytes::new());
+        }
+        let mut named = Vec::new();
+        for map in [&request.user_metadata, &request.tags] {
+            named.extend((map.len() as u64).to_be_bytes());
+            for text in BTreeMap::from_iter(map).into_iter().flat_map(|(name, value)| [name, value]) {
+                named.extend((text.len() as u64).to_be_bytes());
+                named.extend(text.as_bytes());
+            }
+        }
+        named.extend(prost::Message::encode_length_delimited_to_vec(&request.lock.unwrap_or_default()));
+        let hash = self.keyed_hash(
+            view,
+            "dfs metadata of a commit v1",
+            &[&named[..], request.content_type.as_bytes()],
+        )?;
+        Ok(hash.as_bytes().to_vec().into())
     }
 
     /// If the commit is an edit, `facts` get what it inherits. `page` comes with the commit.
@@ -514,32 +548,8 @@ impl Session {
             edit: None,
             chunk_list_hash: manifest.chunk_list.finish().to_vec().into(),
             last_page: None,
+            metadata_hash: bytes::Bytes::new(),
         })
-    }
-
-    pub async fn abort_upload(
-        &self,
-        request: v1::AbortUploadRequest,
-    ) -> Result<v1::CommitPosition, DfsError> {
-        let id = UploadId::from_slice(&request.upload_id)?;
-        if !request.deferral.is_empty() {
-            // Another leader may have appended its first page.
-            self.view().await?;
-        }
-        let target = self.upload_target(id, &request.deferral).await?;
-        if target.deferred.is_some() {
-            self.parts().registry.upload_over(id);
-            return Ok(v1::CommitPosition { position: target.view.position().0 });
-        }
-        self.require_not_denied(&target.view, &target.row, "s3:AbortMultipartUpload")?;
-        let kind = Kind::EndUpload(v1::EndUpload {
-            upload_ids: vec![id.to_vec().into()],
-            expired: false,
-            ..Default::default()
-        });
-        let result = self.propose(&request.mutation, kind).await?;
-        self.parts().registry.upload_over(id);
-        Ok(v1::CommitPosition { position: result.position })
     }
 }
 
