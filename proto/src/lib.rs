@@ -27,6 +27,7 @@ pub mod give;
 pub mod history;
 mod import;
 pub mod join;
+pub mod lifecycle;
 mod member_state;
 pub mod members;
 pub mod older_servers;

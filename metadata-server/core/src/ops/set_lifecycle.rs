@@ -1,14 +1,14 @@
 //! SetLifecycle: replaces the rules by which a bucket deletes things by itself (`rules/lifecycle.rs`).
 
-use dfs_proto::v1;
+use dfs_proto::{lifecycle, v1};
 
 use super::ctx::{Ctx, OpResult};
 use crate::authz::{BucketChange, S3Action, Target};
 use crate::rights::Operation;
 use crate::rows::lifecycles::Lifecycles;
+use crate::rules::buckets;
 use crate::rules::clocks::{in_cluster_time, today};
 use crate::rules::forms::{self, Check};
-use crate::rules::{buckets, lifecycle};
 
 pub(super) fn check(c: &v1::SetLifecycle) -> Check {
     forms::bucket_name(&c.name)?;

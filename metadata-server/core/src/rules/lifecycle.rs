@@ -9,73 +9,12 @@
 //! Policies do the same (`authz/tags.rs`).
 
 use dfs_proto::v1;
-use dfs_types::limits::{
-    MAX_KEY_BYTES, MAX_LIFECYCLE_DAYS, MAX_LIFECYCLE_ID_BYTES, MAX_LIFECYCLE_KEPT, MAX_LIFECYCLE_RULES,
-    MAX_LIFECYCLE_TAG_BYTES, MAX_TAGS,
-};
-use dfs_types::{Tags, tags};
+use dfs_types::Tags;
 
 use super::clocks::{DAY_MS, both_passed};
-use super::forms::{Check, invalid};
 use crate::kv::KvRead;
 use crate::rows::meta::{ClusterMeta, Field};
 use crate::rows::{self, RowError};
-
-/// Whether a bucket can have these rules.
-pub(crate) fn check(rules: &[v1::LifecycleRule]) -> Check {
-    if rules.len() > MAX_LIFECYCLE_RULES {
-        return Err(invalid(format!("a bucket has at most {MAX_LIFECYCLE_RULES} lifecycle rules")));
-    }
-    for (place, rule) in rules.iter().enumerate() {
-        let wrong = |why: &str| Err(invalid(format!("lifecycle rule {:?} {why}", rule.id)));
-        if rule.id.is_empty() || rule.id.len() > MAX_LIFECYCLE_ID_BYTES {
-            return Err(invalid(format!(
-                "a lifecycle rule needs an id of 1 to {MAX_LIFECYCLE_ID_BYTES} bytes"
-            )));
-        }
-        if rules[..place].iter().any(|other| other.id == rule.id) {
-            return wrong("has the same id as another rule");
-        }
-        if rule.prefix.len() > MAX_KEY_BYTES {
-            return wrong("has a prefix that is longer than a key can be");
-        }
-        let days = [rule.expire_days, rule.past_days, rule.abort_days];
-        if days.into_iter().any(|days| days > MAX_LIFECYCLE_DAYS) || rule.past_kept > MAX_LIFECYCLE_KEPT {
-            return wrong("has a number that is too large");
-        }
-        if rule.past_kept > 0 && rule.past_days == 0 {
-            return wrong("keeps a number of old versions, but has no days after which others are deleted");
-        }
-        if rule.expire_days > 0 && rule.expire_unix_ms > 0 {
-            return wrong("has both days and a date for files: only one of them is possible");
-        }
-        let does_nothing = days == [0; 3] && rule.expire_unix_ms == 0 && !rule.expire_delete_markers;
-        if does_nothing {
-            return wrong("deletes nothing");
-        }
-        let has_size = rule.larger_than.is_some() || rule.smaller_than.is_some();
-        if has_size && (rule.abort_days > 0 || rule.expire_delete_markers) {
-            return wrong("has a filter by size, but unfinished uploads and delete markers have no size");
-        }
-        if !rule.tags.is_empty() && (rule.abort_days > 0 || rule.expire_delete_markers) {
-            return wrong("has a filter by tags, but unfinished uploads and delete markers have no tags");
-        }
-        let wanted: Tags = rule.tags.iter().map(|tag| (tag.name.clone(), tag.value.clone())).collect();
-        if wanted.len() < rule.tags.len() {
-            return wrong("has two tags with the same name");
-        }
-        tags::check(&wanted, MAX_TAGS)?;
-    }
-    let tag_bytes = |rule: &v1::LifecycleRule| -> usize {
-        rule.tags.iter().map(|tag| tag.name.len() + tag.value.len()).sum()
-    };
-    if rules.iter().map(tag_bytes).sum::<usize>() > MAX_LIFECYCLE_TAG_BYTES {
-        return Err(invalid(format!(
-            "the tags in the lifecycle rules of a bucket have at most {MAX_LIFECYCLE_TAG_BYTES} bytes together"
-        )));
-    }
-    Ok(())
-}
 
 /// How long a day of a rule is. A cluster for tests can be founded with a short one.
 pub fn lifecycle_day_ms(kv: &dyn KvRead) -> Result<u64, RowError> {
@@ -231,34 +170,6 @@ mod tests {
 
     fn rule() -> v1::LifecycleRule {
         v1::LifecycleRule { id: "a".into(), expire_days: 1, ..Default::default() }
-    }
-
-    fn tag(name: &str) -> v1::RuleTag {
-        v1::RuleTag { name: name.into(), value: "1".into() }
-    }
-
-    #[test]
-    fn a_rule_deletes_something_and_says_what() {
-        assert!(check(&[]).is_ok() && check(&[rule()]).is_ok());
-        let none = v1::LifecycleRule { expire_days: 0, ..rule() };
-        for bad in [
-            vec![none.clone()],
-            vec![rule(), rule()],
-            vec![v1::LifecycleRule { id: String::new(), ..rule() }],
-            vec![v1::LifecycleRule { id: "a".repeat(256), ..rule() }],
-            vec![v1::LifecycleRule { prefix: "a".repeat(1025), ..rule() }],
-            vec![v1::LifecycleRule { expire_unix_ms: 1, ..rule() }],
-            vec![v1::LifecycleRule { expire_days: 36_501, ..rule() }],
-            vec![v1::LifecycleRule { past_kept: 1, ..rule() }],
-            vec![v1::LifecycleRule { past_kept: 101, past_days: 1, ..rule() }],
-            vec![v1::LifecycleRule { abort_days: 1, larger_than: Some(1), ..none.clone() }],
-            vec![v1::LifecycleRule { abort_days: 1, tags: vec![tag("a")], ..none }],
-            vec![v1::LifecycleRule { tags: vec![tag("a"), tag("a")], ..rule() }],
-            vec![v1::LifecycleRule { tags: vec![tag("aws:a")], ..rule() }],
-            (0..101).map(|id| v1::LifecycleRule { id: id.to_string(), ..rule() }).collect(),
-        ] {
-            assert!(check(&bad).is_err(), "{bad:?}");
-        }
     }
 
     /// One clock that is wrong must not delete anything.
