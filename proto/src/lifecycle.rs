@@ -1,8 +1,10 @@
 //! Which lifecycle rules a bucket can have. The cluster decides by this, and so does a dry run.
 
+use std::collections::BTreeSet;
+
 use dfs_types::limits::{
-    MAX_KEY_BYTES, MAX_LIFECYCLE_DAYS, MAX_LIFECYCLE_ID_BYTES, MAX_LIFECYCLE_KEPT, MAX_LIFECYCLE_RULES,
-    MAX_LIFECYCLE_TAG_BYTES, MAX_TAGS,
+    MAX_KEY_BYTES, MAX_LIFECYCLE_BYTES, MAX_LIFECYCLE_DAYS, MAX_LIFECYCLE_ID_BYTES, MAX_LIFECYCLE_KEPT,
+    MAX_LIFECYCLE_RULES, MAX_LIFECYCLE_TAG_BYTES, MAX_TAGS,
 };
 use dfs_types::{DfsError, ErrorCode, Tags, tags};
 
@@ -14,14 +16,20 @@ pub fn check(rules: &[v1::LifecycleRule]) -> Result<(), DfsError> {
     if rules.len() > MAX_LIFECYCLE_RULES {
         return Err(invalid(format!("a bucket has at most {MAX_LIFECYCLE_RULES} lifecycle rules")));
     }
-    for (place, rule) in rules.iter().enumerate() {
+    if rules.iter().map(prost::Message::encoded_len).sum::<usize>() > MAX_LIFECYCLE_BYTES {
+        return Err(invalid(format!(
+            "the lifecycle rules of a bucket have at most {MAX_LIFECYCLE_BYTES} bytes together: shorten their ids and prefixes"
+        )));
+    }
+    let mut ids = BTreeSet::new();
+    for rule in rules {
         let wrong = |why: &str| Err(invalid(format!("lifecycle rule {:?} {why}", rule.id)));
         if rule.id.is_empty() || rule.id.len() > MAX_LIFECYCLE_ID_BYTES {
             return Err(invalid(format!(
                 "a lifecycle rule needs an id of 1 to {MAX_LIFECYCLE_ID_BYTES} bytes"
             )));
         }
-        if rules[..place].iter().any(|other| other.id == rule.id) {
+        if !ids.insert(&rule.id) {
             return wrong("has the same id as another rule");
         }
         if rule.prefix.len() > MAX_KEY_BYTES {
@@ -84,6 +92,13 @@ mod tests {
     #[test]
     fn a_rule_deletes_something_and_says_what() {
         assert!(check(&[]).is_ok() && check(&[rule()]).is_ok());
+        let many = |count: u32, prefix_bytes: usize| -> Vec<v1::LifecycleRule> {
+            let prefix = "a".repeat(prefix_bytes);
+            (0..count)
+                .map(|id| v1::LifecycleRule { id: id.to_string(), prefix: prefix.clone(), ..rule() })
+                .collect()
+        };
+        assert!(check(&many(1000, 200)).is_ok() && check(&many(100, 1024)).is_ok());
         let none = v1::LifecycleRule { expire_days: 0, ..rule() };
         for bad in [
             vec![none.clone()],
@@ -99,7 +114,8 @@ mod tests {
             vec![v1::LifecycleRule { abort_days: 1, tags: vec![tag("a")], ..none }],
             vec![v1::LifecycleRule { tags: vec![tag("a"), tag("a")], ..rule() }],
             vec![v1::LifecycleRule { tags: vec![tag("aws:a")], ..rule() }],
-            (0..101).map(|id| v1::LifecycleRule { id: id.to_string(), ..rule() }).collect(),
+            many(1001, 0),
+            many(1000, 1024),
         ] {
             assert!(check(&bad).is_err(), "{bad:?}");
         }

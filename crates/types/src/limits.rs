@@ -110,8 +110,10 @@ pub const MAX_LOCK_DAYS: u32 = 36_500;
 pub const MAX_LOCK_YEARS: u32 = 100;
 /// The longest retention that one version can get.
 pub const MAX_RETENTION_MS: u64 = 200 * 366 * 24 * 3600 * 1000;
-/// Lifecycle rules of one bucket.
-pub const MAX_LIFECYCLE_RULES: usize = 100;
+/// Lifecycle rules of one bucket, as in S3. Below feature level 13 it is 100.
+pub const MAX_LIFECYCLE_RULES: usize = 1000;
+/// All of them together, encoded, so that they fit one command.
+pub const MAX_LIFECYCLE_BYTES: usize = 240 * 1024;
 /// Bytes of a rule's name, as in S3.
 pub const MAX_LIFECYCLE_ID_BYTES: usize = 255;
 /// The tags in all lifecycle rules of a bucket together.
@@ -121,7 +123,7 @@ pub const MAX_LIFECYCLE_KEPT: u32 = 100;
 /// The longest time in a rule.
 pub const MAX_LIFECYCLE_DAYS: u32 = 36_500;
 /// Versions, and uploads, that one command deletes because of such rules. Apply may have to look at
-/// [`MAX_LIFECYCLE_KEPT`] others for each.
+/// [`MAX_LIFECYCLE_KEPT`] others for each, and at the delete markers between them.
 pub const MAX_EXPIRED_AT_ONCE: usize = 64;
 /// The highest number of copies that a policy may ask for.
 pub const MAX_TARGET: u32 = 16;
@@ -547,11 +549,10 @@ pub const fn chunk_bytes_at(offset: u64) -> u64 {
 }
 
 const _: () = assert!(CHUNK_BYTES_THIRD <= MAX_CHUNK_BYTES);
-const LIFECYCLE_RULE_BYTES: usize = MAX_KEY_BYTES + MAX_LIFECYCLE_ID_BYTES + 128;
-const _: () = assert!(
-    MAX_LIFECYCLE_RULES * (LIFECYCLE_RULE_BYTES + 8 * MAX_TAGS) + MAX_LIFECYCLE_TAG_BYTES
-        <= MAX_COMMAND_BYTES
-);
+const _: () = assert!(MAX_LIFECYCLE_BYTES + 4 * MAX_LIFECYCLE_RULES + 8 * 1024 <= MAX_COMMAND_BYTES);
+// A due version names each rule that is about its tags, in two bytes.
+const _: () =
+    assert!(MAX_EXPIRED_AT_ONCE * (MAX_KEY_BYTES + 2 * MAX_LIFECYCLE_RULES + 128) <= MAX_COMMAND_BYTES);
 /// The most bytes that a sealed tag takes: its texts, and their lengths.
 const TAG_ENTRY_BYTES: usize = 4 * (MAX_TAG_NAME_CHARS + MAX_TAG_VALUE_CHARS) + 4;
 const _: () = assert!(MAX_TAGS * TAG_ENTRY_BYTES + 64 <= MAX_SEALED_TAGS_BYTES);

@@ -3,20 +3,20 @@
 
 use dfs_proto::v1;
 use dfs_types::limits::{MAX_EXPIRED_AT_ONCE, MAX_LIFECYCLE_RULES};
-use dfs_types::{BucketId, FileId, UploadId};
+use dfs_types::{BucketId, UploadId};
 
 use super::ctx::{Ctx, Fault, OpResult};
 use crate::authz::name_of_tags;
-use crate::kv::KvRead;
 use crate::rights::Operation;
+use crate::rows;
 use crate::rows::buckets::Buckets;
 use crate::rows::lifecycles::Lifecycles;
 use crate::rows::past::PastVersions;
 use crate::rows::uploads::Uploads;
 use crate::rows::versions::{Newest, Versions};
-use crate::rows::{self, RowError};
+use crate::rules::features::RELEASE_0_13;
 use crate::rules::forms::{self, Check, invalid};
-use crate::rules::lifecycle::{Due, lifecycle_day_ms};
+use crate::rules::lifecycle::{Due, lifecycle_day_ms, spared_from};
 use crate::rules::versions::{file_of, head};
 use crate::rules::{locks, uploads, versioning};
 
@@ -87,7 +87,10 @@ fn expire(
         rows::first::<PastVersions>(ctx.kv(), &file_id)?.is_none() && due.expires_delete_marker(key, &row)
     } else {
         match due.spares(key, &row, by_tags) {
-            Some(spared) => has_newer(ctx.kv(), file_id, version, spared)?,
+            Some(spared) => {
+                let markers_count = row.marker || ctx.feature_level()? < RELEASE_0_13;
+                version < spared_from(ctx.kv(), file_id, spared, markers_count)?
+            }
             None => false,
         }
     };
@@ -96,15 +99,4 @@ fn expire(
     }
     versioning::drop_one(ctx, bucket_id, key, &head, version)?;
     Ok(true)
-}
-
-/// Whether a file has so many past versions that are newer than this one.
-fn has_newer(kv: &dyn KvRead, file_id: FileId, version: u64, count: u32) -> Result<bool, RowError> {
-    let count = count as usize;
-    if count == 0 {
-        return Ok(true);
-    }
-    // The newest come first.
-    let newest = rows::scan::<PastVersions>(kv, &file_id, None, count)?;
-    Ok(newest.len() == count && newest.last().is_some_and(|((_, Newest(last)), ())| *last > version))
 }

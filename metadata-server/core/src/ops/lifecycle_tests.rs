@@ -11,7 +11,7 @@ use crate::kv::WriteSet;
 use crate::query::{self, LifecycleWalk};
 use crate::rows::meta::{Clock, Field};
 use crate::rows::{self, Row};
-use crate::rules::features::{RELEASE_0_4, RELEASE_0_5};
+use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_13};
 use crate::testing::*;
 
 const NOW: u64 = 1_800_000_000_000;
@@ -222,6 +222,40 @@ fn uploads_that_nobody_completes_end() {
 }
 
 /// One step finds no more than one command can take, and the next one goes on there.
+/// Three deletes of a key made a rule that keeps two versions drop both.
+#[test]
+fn delete_markers_take_no_place_among_the_versions_that_are_kept() {
+    let (mut world, ann, photos) = world(Versioning::On);
+    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.ok(ann, set(vec![v1::LifecycleRule { past_days: 1, past_kept: 2, ..rule("a") }]));
+    let written: Vec<u64> = (0..3).map(|_| put(&mut world, ann, &photos, "a").version).collect();
+    for _ in 0..4 {
+        let Kind::DeleteFile(c) = delete(&photos, "a") else { unreachable!() };
+        world.ok(ann, Kind::DeleteFile(v1::DeleteFile { mark_missing: true, ..c }));
+    }
+    pass(&mut world, DAY_MS);
+    let due = |version: &u64| v1::DueVersion { key: "a".into(), version: *version, ..Default::default() };
+    let versions = written[1..].iter().map(due).collect();
+    let forced = v1::ExpireObjects { bucket_id: photos.clone(), versions, ..Default::default() };
+    assert_eq!(world.ok(CLUSTER, Kind::ExpireObjects(forced)).count, 0);
+    // The oldest content, and the oldest of three past markers.
+    assert_eq!((expire(&mut world, &photos), expire(&mut world, &photos)), (2, 0));
+    assert_eq!(world.counters().versions, 5);
+    for version in &written[1..] {
+        world.ok(ann, delete_version(&photos, "a", *version));
+    }
+}
+
+#[test]
+fn more_than_a_hundred_rules_need_level_13() {
+    let (mut world, ann, _) = world(Versioning::Off);
+    let numbered = |id: u32| v1::LifecycleRule { expire_days: 1, ..rule(&id.to_string()) };
+    world.ok(ann, set((0..100).map(numbered).collect()));
+    world.fails(ann, set((0..101).map(numbered).collect()), ErrorCode::FailedPrecondition);
+    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.ok(ann, set((0..1000).map(numbered).collect()));
+}
+
 #[test]
 fn long_lists_are_worked_off_in_steps() {
     let (mut world, ann, photos) = world(Versioning::On);

@@ -1,5 +1,8 @@
 //! Finds what the lifecycle rules of buckets delete now (`rules/lifecycle.rs`). Apply decides it again.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+
 use bytes::Bytes;
 use dfs_proto::v1;
 use dfs_types::limits::MAX_EXPIRED_AT_ONCE;
@@ -18,7 +21,7 @@ use crate::rows::past::PastVersions;
 use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError};
 use crate::rules::clocks::DAY_MS;
-use crate::rules::lifecycle::{Due, lifecycle_day_ms};
+use crate::rules::lifecycle::{Due, lifecycle_day_ms, spared_from};
 use crate::rules::locks;
 use crate::rules::versioning::has_versions;
 use crate::rules::versions::file_of;
@@ -151,8 +154,8 @@ enum Place {
     Begin,
     /// Behind this name, and behind what a list has looked at.
     Names { after: String, cursor: String },
-    /// Among the past versions of a name, behind `version`. `newer` past versions come before the next one.
-    Past { key: String, file_id: FileId, version: u64, newer: u32 },
+    /// Among the past versions of a name, behind `version`.
+    Past { key: String, file_id: FileId, version: u64 },
     /// Behind this upload.
     Uploads(Option<(String, UploadId)>),
 }
@@ -190,9 +193,8 @@ impl LifecycleWalk {
         self.place = match std::mem::take(&mut self.place) {
             Place::Begin => self.names(kv, &asked, &prefix, (String::new(), String::new()), &mut found)?,
             Place::Names { after, cursor } => self.names(kv, &asked, &prefix, (after, cursor), &mut found)?,
-            Place::Past { key, file_id, version, newer } => {
-                let from = Some((version, newer));
-                let rest = past(kv, &asked, (key.as_str(), file_id), from, &mut found);
+            Place::Past { key, file_id, version } => {
+                let rest = past(kv, &asked, (key.as_str(), file_id), Some(version), &mut found);
                 let rest = rest.or_else(|error| found.pass_over(Err(error)).map(|()| None))?;
                 rest.unwrap_or(Place::Names { after: key, cursor: String::new() })
             }
@@ -287,36 +289,38 @@ fn look(
     if due.drops_past(key) { past(kv, asked, (key, file_id), None, found) } else { Ok(None) }
 }
 
-/// Looks at past versions, the newest first. `from`: the version behind which to begin, and how many past versions are newer
-/// than the next one.
+/// Looks at past versions, the newest first. `from`: the version behind which to begin.
 fn past(
     kv: &dyn KvRead,
     asked: &Asked<'_>,
     (key, file_id): (&str, FileId),
-    from: Option<(u64, u32)>,
+    from: Option<u64>,
     found: &mut LifecycleStep,
 ) -> Result<Option<Place>, RowError> {
-    let after = from.map(|(version, _)| (file_id, Newest(version)));
-    let mut newer = from.map_or(0, |(_, newer)| newer);
+    let after = from.map(|version| (file_id, Newest(version)));
+    let mut bounds = BTreeMap::new();
     let page = rows::scan::<PastVersions>(kv, &file_id, after.as_ref(), LOOKED_AT)?;
     found.past += page.len();
-    let go_on = |version: u64, newer: u32| Place::Past { key: key.to_owned(), file_id, version, newer };
+    let go_on = |version: u64| Place::Past { key: key.to_owned(), file_id, version };
     for ((_, Newest(version)), ()) in &page {
         if found.versions.len() >= MAX_EXPIRED_AT_ONCE {
             // The next step looks at this one again.
-            return Ok(Some(go_on(version + 1, newer)));
+            return Ok(Some(go_on(version + 1)));
         }
         let row = rows::must_get::<Versions>(kv, &(file_id, Newest(*version)))?;
         let tagged = asked.tagged(&row);
-        let spared = asked.due.spares(key, &row, &tagged.by_tags);
-        if spared.is_some_and(|spared| newer >= spared) && !locks::holds(&row, &asked.due.clock) {
+        let Some(spared) = asked.due.spares(key, &row, &tagged.by_tags) else { continue };
+        let bound = match bounds.entry((spared, row.marker)) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(free) => *free.insert(spared_from(kv, file_id, spared, row.marker)?),
+        };
+        if *version < bound && !locks::holds(&row, &asked.due.clock) {
             can_go(kv, file_id, &row)?;
             found.add(key, *version, tagged);
         }
-        newer = newer.saturating_add(1);
     }
     let last = page.last().filter(|_| page.len() == LOOKED_AT);
-    Ok(last.map(|((_, Newest(version)), ())| go_on(*version, newer)))
+    Ok(last.map(|((_, Newest(version)), ())| go_on(*version)))
 }
 
 /// Reads the rows that apply needs to delete this version. If apply found one of them inconsistent, it would refuse the whole

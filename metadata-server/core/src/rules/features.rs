@@ -62,6 +62,10 @@ pub(crate) fn permit(kv: &dyn KvRead, kind: &Kind) -> Result<(), Fault> {
     {
         permitted(RELEASE_0_12, row.feature_level)?;
     }
+    if matches!(kind, Kind::SetLifecycle(c) if c.rules.len() > 100) {
+        permitted(RELEASE_0_13, row.feature_level)
+            .map_err(|error| error.context("more than 100 lifecycle rules are not available yet"))?;
+    }
     permit_compression(kind, row.feature_level)?;
     if let Kind::PutPrincipal(v1::PutPrincipal { name, .. }) | Kind::PutGroup(v1::PutGroup { name, .. }) =
         kind

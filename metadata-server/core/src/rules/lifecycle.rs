@@ -9,17 +9,51 @@
 //! Policies do the same (`authz/tags.rs`).
 
 use dfs_proto::v1;
-use dfs_types::Tags;
+use dfs_types::{FileId, Tags};
 
 use super::clocks::{DAY_MS, both_passed};
 use crate::kv::KvRead;
 use crate::rows::meta::{ClusterMeta, Field};
+use crate::rows::past::PastVersions;
+use crate::rows::versions::{Newest, Versions};
 use crate::rows::{self, RowError};
+
+/// The delete markers that a search for spared versions passes. Content behind more of them stays until they have expired.
+const MAX_MARKERS_PASSED: usize = 256;
 
 /// How long a day of a rule is. A cluster for tests can be founded with a short one.
 pub fn lifecycle_day_ms(kv: &dyn KvRead) -> Result<u64, RowError> {
     let own = rows::get::<ClusterMeta>(kv, &Field)?.map(|row| row.lifecycle_day_ms);
     Ok(own.filter(|ms| *ms > 0).unwrap_or(DAY_MS))
+}
+
+/// The version below which past versions of a file may go, if the newest `count` are spared. 0: it has no more than these.
+///
+/// `markers_count` is for dropping a marker. They never count against content: repeated deletes would push all of it out.
+pub(crate) fn spared_from(
+    kv: &dyn KvRead,
+    file_id: FileId,
+    count: u32,
+    markers_count: bool,
+) -> Result<u64, RowError> {
+    let (mut missing, mut markers, mut oldest) = (count as usize, 0, u64::MAX);
+    while missing > 0 {
+        let after = (oldest != u64::MAX).then_some((file_id, Newest(oldest)));
+        // The newest come first.
+        let page = rows::scan::<PastVersions>(kv, &file_id, after.as_ref(), missing)?;
+        if page.len() < missing || markers > MAX_MARKERS_PASSED {
+            return Ok(0);
+        }
+        for (key, ()) in page {
+            oldest = key.1.0;
+            if markers_count || !rows::must_get::<Versions>(kv, &key)?.marker {
+                missing -= 1;
+            } else {
+                markers += 1;
+            }
+        }
+    }
+    Ok(oldest)
 }
 
 /// The rules of a bucket, and the time at which they are asked.
