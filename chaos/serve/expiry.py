@@ -153,7 +153,7 @@ def keeps_up(s3, size):
     dfsctl(f"bucket create {bucket} --keep {TRASH_S}s")
     rate = highest_rate(bucket, size) / 2
     print(f"{size} bytes: the highest rate is {2 * rate:.0f} puts a second", flush=True)
-    dfsctl(f"bucket lifecycle {bucket} --set all --prefix '' --files 1")
+    dfsctl(f"bucket lifecycle {bucket} --set all --files 1")
     periods = {"live": DAY_S, "trash": TRASH_S, "unreleased": 0, "unreferenced": CHUNK_TRASH_S, "tickets": 0}
     load, began, latest = Load(bucket, size, SECONDS, rate), time.monotonic(), 0
     for tenth in range(1, 11):
@@ -191,7 +191,7 @@ def main():
     dfsctl(f"dev up --detach --lifecycle-day {DAY_S}s --data-dir", CLUSTER)
     s3 = connect(CLUSTER / "s3.env")
     dfsctl("bucket create small --keep 0")
-    dfsctl("bucket lifecycle small --set all --prefix '' --files 1")
+    dfsctl("bucket lifecycle small --set all --files 1")
     for size in SIZES:
         keeps_up(s3, size)
     lag_shows_a_pause()

@@ -7,6 +7,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use dfs_client::v1::{LifecycleRule, RuleTag};
 use dfs_types::limits::MAX_LIFECYCLE_KEPT;
 use dfsctl_kit::countdown::Countdown;
+use s3_protocol::rule_file::empties_bucket;
 use serde_json::{Value, json};
 use tool_kit::address::url_path;
 
@@ -33,10 +34,13 @@ pub(crate) struct LifecycleArgs {
         "set", "remove", "prefix", "tags", "larger_than", "smaller_than", "files", "past", "keep_versions", "delete_markers", "uploads",
     ])]
     from_file: Option<PathBuf>,
-    /// Only read the file, and show its rules
+    /// Change nothing: check the file, and show its rules
     #[arg(long, requires = "from_file", conflicts_with_all = ["set", "remove"])]
     dry_run: bool,
-    /// The rule is only about keys that begin with this text
+    /// Take rules of the file whose Prefix is empty, and which so delete in the whole bucket
+    #[arg(long, requires = "from_file", conflicts_with_all = ["set", "remove"])]
+    whole_bucket: bool,
+    /// The rule is only about keys that begin with this text. It cannot be empty
     #[arg(long, requires = "set")]
     prefix: Option<String>,
     /// The rule is only about files with this tag; may be repeated
@@ -84,13 +88,11 @@ pub(crate) fn correct_tip(error: &mut clap::Error) {
 
 pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), CliError> {
     if let Some(file) = &args.from_file {
-        let rules = rule_file::read(file, s3_protocol::rule_file::lifecycle)?;
+        let rules = rule_file::read(file, |text| s3_protocol::rule_file::lifecycle(text, args.whole_bucket))?;
         for warning in rules.iter().filter_map(scope_warning) {
             context.output.warning(warning);
         }
-        if !args.dry_run {
-            replace(&args.bucket, &rules, context).await?;
-        }
+        replace(&args.bucket, &rules, args.dry_run, context).await?;
         return show(&args.bucket, &rules, context);
     }
     let has_action = args.delete_markers || args.files.or(args.past).or(args.uploads).is_some();
@@ -99,6 +101,11 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
             "the rule deletes nothing: give --files, --past, --uploads or --delete-markers",
         )
         .with_hint("--set takes the name of a rule, and --from-file a file with rules"));
+    }
+    // As a shell leaves it of a variable that is not set.
+    if args.prefix.as_deref() == Some("") {
+        return Err(CliError::usage("--prefix is empty, so the rule would delete in the whole bucket")
+            .with_hint("if that is meant, leave --prefix out"));
     }
     let client = context.client().await?;
     let mut rules = client.lifecycle(&args.bucket).await?;
@@ -114,8 +121,6 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
         }
     }
     if let Some(id) = args.set {
-        // As a shell leaves it of a variable that is not set.
-        let has_empty_prefix = args.prefix.as_deref() == Some("");
         let rule = LifecycleRule {
             id,
             prefix: args.prefix.unwrap_or_default(),
@@ -132,12 +137,8 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
         if let Some(warning) = scope_warning(&rule) {
             context.output.warning(warning);
         }
-        if has_empty_prefix {
-            let plan = format!(
-                "--prefix is empty, so this rule deletes in the whole bucket {}: {}",
-                args.bucket,
-                describe(&rule)
-            );
+        if expires_all_files(&rule) {
+            let plan = format!("this rule deletes in the whole bucket {}: {}", args.bucket, describe(&rule));
             args.countdown.announce(context, &plan).await?;
             // The rules may have changed during the wait.
             rules = client.lifecycle(&args.bucket).await?;
@@ -151,13 +152,21 @@ pub(crate) async fn run(args: LifecycleArgs, context: &Context) -> Result<(), Cl
     show(&args.bucket, &rules, context)
 }
 
-async fn replace(bucket: &str, rules: &[LifecycleRule], context: &Context) -> Result<(), CliError> {
+async fn replace(
+    bucket: &str,
+    rules: &[LifecycleRule],
+    dry_run: bool,
+    context: &Context,
+) -> Result<(), CliError> {
     let client = context.client().await?;
     let before = client.lifecycle(bucket).await?;
-    client.set_lifecycle(bucket, rules).await?;
+    if !dry_run {
+        client.set_lifecycle(bucket, rules).await?;
+    }
+    let verb = if dry_run { "would be" } else { "was" };
     for old in before.iter().filter(|old| rules.iter().all(|rule| rule.id != old.id)) {
         context.output.warning(format!(
-            "the rule {:?} is not in the file, and was removed: {}",
+            "the rule {:?} is not in the file, and {verb} removed: {}",
             old.id,
             describe(old)
         ));
@@ -172,12 +181,12 @@ fn show(bucket: &str, rules: &[LifecycleRule], context: &Context) -> Result<(), 
     })
 }
 
+fn expires_all_files(rule: &LifecycleRule) -> bool {
+    empties_bucket(rule) && (rule.expire_days > 0 || rule.expire_unix_ms > 0)
+}
+
 fn scope_warning(rule: &LifecycleRule) -> Option<String> {
-    let has_filter = !rule.prefix.is_empty()
-        || !rule.tags.is_empty()
-        || rule.larger_than.is_some_and(|size| size > 0)
-        || rule.smaller_than.is_some();
-    if has_filter || rule.disabled || (rule.expire_days == 0 && rule.expire_unix_ms == 0) {
+    if !expires_all_files(rule) {
         return prefix_warning(&rule.prefix);
     }
     Some(format!(

@@ -13,7 +13,10 @@ pub(crate) fn path_of(file: &Path) -> &Path {
     }
 }
 
-pub(crate) fn read<R>(file: &Path, parse: fn(&str) -> Result<Vec<R>, String>) -> Result<Vec<R>, CliError> {
+pub(crate) fn read<R>(
+    file: &Path,
+    parse: impl FnOnce(&str) -> Result<Vec<R>, String>,
+) -> Result<Vec<R>, CliError> {
     let file = path_of(file);
     parse(&text_file::read_not_blank(file, "rules in JSON or XML")?).map_err(|why| {
         CliError::usage(format!("{} cannot be used: {why}", file.display())).with_hint("no rule was changed")

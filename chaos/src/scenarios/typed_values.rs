@@ -33,7 +33,7 @@ const STEPS: &[(&str, bool, &str)] = &[
     ("status typed", false, "`dfsctl stat` a file"),
     ("rm dfs://typed", false, "names a bucket"),
     ("mv dfs://typed dfs://other", false, "names a bucket"),
-    ("bucket lifecycle typed --set all --prefix= --files 30", true, "whole bucket"),
+    ("bucket lifecycle typed --set all --prefix= --files 30", false, "whole bucket"),
     ("quota set --bucket typed --files 10k", true, "10000"),
     ("apikey create ci --expires 2035-03-01_12:00:01_UTC", true, "2035-03-01T12:0"),
     ("apikey create late --expires 2020-03-01", false, "has passed"),

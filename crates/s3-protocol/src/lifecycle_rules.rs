@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use chrono::DateTime;
 use dfs_proto::v1::{LifecycleRule, RuleTag};
 use dfs_types::limits::MAX_LIFECYCLE_RULES;
 
@@ -18,7 +19,7 @@ fn malformed(why: &str) -> DocumentError {
 
 /// The rules of a document, of which there is at least one.
 pub fn read(document: &Element) -> Result<Vec<LifecycleRule>, DocumentError> {
-    // The cluster refuses one rule too many. To find names for tens of thousands would take hours.
+    // The cluster refuses one rule too many.
     let first = document.all("Rule").take(MAX_LIFECYCLE_RULES + 1);
     let named = |(place, element): (usize, &Element)| {
         read_rule(element)
@@ -29,12 +30,10 @@ pub fn read(document: &Element) -> Result<Vec<LifecycleRule>, DocumentError> {
         return Err(malformed("the document is not a list of lifecycle rules"));
     }
     // As in S3, rules without a name get one.
-    for place in 0..rules.len() {
-        if rules[place].id.is_empty() {
-            let mut names = (place + 1..).map(|number| format!("rule-{number}"));
-            let free = names.find(|name| rules.iter().all(|other| other.id != *name));
-            rules[place].id = free.unwrap_or_default();
-        }
+    let mut taken: HashSet<String> = rules.iter().map(|rule| rule.id.clone()).collect();
+    for (place, rule) in rules.iter_mut().enumerate().filter(|(_, rule)| rule.id.is_empty()) {
+        let mut names = (place + 1..).map(|number| format!("rule-{number}"));
+        rule.id = names.find(|name| taken.insert(name.clone())).unwrap_or_default();
     }
     Ok(rules)
 }
@@ -146,9 +145,19 @@ fn tag(element: &Element) -> Result<RuleTag, DocumentError> {
 fn read_expiration(element: &Element, rule: &mut LifecycleRule) -> Result<(), DocumentError> {
     must_have_only(element, &["Days", "Date", "ExpiredObjectDeleteMarker"])?;
     rule.expire_days = number(element, "Days")?.unwrap_or(0);
-    rule.expire_delete_markers = element.text_of("ExpiredObjectDeleteMarker").map(str::trim) == Some("true");
+    rule.expire_delete_markers = match element
+        .text_of("ExpiredObjectDeleteMarker")
+        .unwrap_or("false")
+        .trim()
+        .to_ascii_lowercase()
+        .as_str()
+    {
+        "true" | "1" => true,
+        "false" | "0" => false,
+        _ => return Err(malformed("ExpiredObjectDeleteMarker must be true or false")),
+    };
     if let Some(date) = element.text_of("Date") {
-        let date = dates::read_iso(date)
+        let date = read_date(date)
             .ok_or_else(|| malformed("the Date must be a time such as 2026-01-02T00:00:00Z"))?;
         if date == 0 || date % DAY_MS != 0 {
             return Err(DocumentError::new(
@@ -161,19 +170,35 @@ fn read_expiration(element: &Element, rule: &mut LifecycleRule) -> Result<(), Do
     Ok(())
 }
 
+/// RFC 3339, or with a zone such as `+0000` or `+00`, as Java and `date` write it.
+fn read_date(text: &str) -> Option<u64> {
+    dates::read_iso(text).or_else(|| {
+        let time = DateTime::parse_from_str(&text.trim().replacen(' ', "T", 1), "%Y-%m-%dT%H:%M:%S%.f%#z");
+        u64::try_from(time.ok()?.timestamp_millis()).ok()
+    })
+}
+
+/// Without a fraction of zeros: programs that have only floating-point numbers write `1024.0`.
+pub(crate) fn whole(text: &str) -> &str {
+    match text.trim().split_once('.') {
+        Some((whole, fraction)) if fraction.bytes().all(|digit| digit == b'0') => whole,
+        _ => text.trim(),
+    }
+}
+
 /// A number from 1 on.
 fn number(element: &Element, name: &str) -> Result<Option<u32>, DocumentError> {
     let Some(text) = element.text_of(name) else { return Ok(None) };
-    match text.trim().parse::<i64>().map(u32::try_from) {
+    match whole(text).parse::<i64>().map(u32::try_from) {
         Ok(Ok(number @ 1..)) => Ok(Some(number)),
         Ok(_) => Err(DocumentError::new("InvalidArgument", format!("{name} must be 1 or more"))),
-        Err(_) => Err(malformed(&format!("{name} must be a number"))),
+        Err(_) => Err(malformed(&format!("{name} must be a whole number"))),
     }
 }
 
 fn read_bytes(element: &Element, bytes: &mut Option<u64>) -> Result<(), DocumentError> {
-    let wrong = |_| malformed(&format!("{} must be a number of bytes", element.name));
-    match bytes.replace(element.text.trim().parse().map_err(wrong)?) {
+    let wrong = |_| malformed(&format!("{} must be a whole number of bytes", element.name));
+    match bytes.replace(whole(&element.text).parse().map_err(wrong)?) {
         Some(_) => Err(malformed(&format!("a Filter has {} twice", element.name))),
         None => Ok(()),
     }

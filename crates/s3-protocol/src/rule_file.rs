@@ -30,15 +30,19 @@ const BESIDE_RULES: &[&str] = &["TransitionDefaultMinimumObjectSize", "ExpiryUpd
 const CORS_PARTS: &[&str] =
     &["ID", "AllowedOrigin", "AllowedMethod", "AllowedHeader", "ExposeHeader", "MaxAgeSeconds"];
 
+/// `whole_bucket`: an empty `Prefix` is meant, and is not what a template leaves of a variable that is not set.
+///
 /// # Errors
-/// A sentence that names what is wrong or not supported.
-pub fn lifecycle(text: &str) -> Result<Vec<LifecycleRule>, String> {
+/// A sentence that names what is wrong or not supported, also what the cluster would refuse.
+pub fn lifecycle(text: &str, whole_bucket: bool) -> Result<Vec<LifecycleRule>, String> {
     let mut document = tree(text, lifecycle_rules::CONFIGURATION, "Rules")?;
     document.children.retain(|child| !BESIDE_RULES.contains(&child.name.as_str()));
     only(&document, &["Rule"])?;
     for action in document.children.iter_mut().flat_map(|rule| &mut rule.children) {
         // So mc writes that no number of versions is kept.
-        action.children.retain(|part| part.name != "NewerNoncurrentVersions" || part.text != "0");
+        action.children.retain(|part| {
+            part.name != "NewerNoncurrentVersions" || lifecycle_rules::whole(&part.text) != "0"
+        });
         // The AWS CLI takes a date without a time or a zone as UTC.
         for date in action.children.iter_mut().filter(|part| part.name == "Date") {
             let completed = ["Z", "T00:00:00Z"].map(|end| format!("{}{end}", date.text.trim()));
@@ -47,7 +51,32 @@ pub fn lifecycle(text: &str) -> Result<Vec<LifecycleRule>, String> {
             }
         }
     }
-    lifecycle_rules::read(&document).map_err(|error| error.message)
+    let rules = lifecycle_rules::read(&document).map_err(|error| error.message)?;
+    dfs_proto::lifecycle::check(&rules).map_err(|error| error.message)?;
+    let is_doubtful = |(rule, element): &(&LifecycleRule, &Element)| {
+        !whole_bucket && empties_bucket(rule) && has_prefix(element)
+    };
+    if let Some((rule, _)) = rules.iter().zip(&document.children).find(is_doubtful) {
+        return Err(format!(
+            "the rule {:?} has an empty Prefix, so it would delete in the whole bucket. If that is meant, remove the Prefix \
+             or give --whole-bucket",
+            rule.id
+        ));
+    }
+    Ok(rules)
+}
+
+/// Whether the rule deletes files or their versions, whatever key, tags and size they have.
+pub fn empties_bucket(rule: &LifecycleRule) -> bool {
+    let has_filter = !rule.prefix.is_empty()
+        || !rule.tags.is_empty()
+        || rule.larger_than.is_some_and(|size| size > 0)
+        || rule.smaller_than.is_some();
+    !has_filter && !rule.disabled && (rule.expire_days > 0 || rule.expire_unix_ms > 0 || rule.past_days > 0)
+}
+
+fn has_prefix(element: &Element) -> bool {
+    element.name == "Prefix" || element.children.iter().any(has_prefix)
 }
 
 /// # Errors
@@ -101,6 +130,11 @@ fn element(name: &str, value: Json) -> Result<Element, String> {
     // As an empty element, any of the refused values would stand for all files.
     match value {
         Json::Scalar(text) if !["Filter", "And"].contains(&name) => made.text = text,
+        // As a text, `1.10` would become `1.1`.
+        Json::Float(number) if !["Filter", "And", "ID", "Prefix", "Key", "Value"].contains(&name) => {
+            made.text = number.to_string();
+        }
+        Json::Float(_) => return Err(format!("{name} cannot be a number with a fraction")),
         Json::Object(fields) if !["Prefix", "Key", "Value"].contains(&name) => {
             for (field, value) in fields {
                 match (LISTS.iter().find(|(list, _)| *list == field), value) {
@@ -126,6 +160,7 @@ fn element(name: &str, value: Json) -> Result<Element, String> {
 enum Json {
     Null,
     Scalar(String),
+    Float(f64),
     List(Vec<Json>),
     Object(Vec<(String, Json)>),
 }
@@ -142,7 +177,7 @@ impl<'de> Visitor<'de> for JsonVisitor {
     type Value = Json;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a text, a whole number, a list or an object")
+        f.write_str("a text, a number, a list or an object")
     }
 
     fn visit_unit<E: Error>(self) -> Result<Json, E> {
@@ -159,6 +194,10 @@ impl<'de> Visitor<'de> for JsonVisitor {
 
     fn visit_u64<E: Error>(self, value: u64) -> Result<Json, E> {
         Ok(Json::Scalar(value.to_string()))
+    }
+
+    fn visit_f64<E: Error>(self, value: f64) -> Result<Json, E> {
+        Ok(Json::Float(value))
     }
 
     fn visit_str<E: Error>(self, value: &str) -> Result<Json, E> {
@@ -187,6 +226,10 @@ mod tests {
     use dfs_proto::v1::RuleTag;
 
     use super::*;
+
+    fn lifecycle(text: &str) -> Result<Vec<LifecycleRule>, String> {
+        super::lifecycle(text, false)
+    }
 
     fn with(parts: &str) -> Result<Vec<LifecycleRule>, String> {
         lifecycle(&format!(r#"{{"Rules": [{{"ID": "a", "Status": "Enabled", {parts}}}]}}"#))
@@ -231,6 +274,45 @@ mod tests {
     }
 
     #[test]
+    fn values_are_read_as_other_programs_write_them() {
+        for zone in
+            ["T00:00:00+0000", "T00:00:00.000+0000", "T02:00:00+0200", " 00:00:00+00", "T00:00:00-0000"]
+        {
+            let rules = with(&format!(r#""Expiration": {{"Date": "2030-01-01{zone}"}}"#)).unwrap();
+            assert_eq!(rules[0].expire_unix_ms, 1_893_456_000_000, "{zone}");
+        }
+        for size in ["1024.0", "1.024e3", r#""1024.00""#] {
+            let parts =
+                format!(r#""Filter": {{"ObjectSizeLessThan": {size}}}, "Expiration": {{"Days": 3.0}}"#);
+            let rule = with(&parts).unwrap().remove(0);
+            assert_eq!((rule.smaller_than, rule.expire_days), (Some(1024), 3), "{size}");
+        }
+        let markers =
+            |value: &str| with(&format!(r#""Expiration": {{"ExpiredObjectDeleteMarker": {value}}}"#));
+        for value in ["true", r#""True""#, r#"" TRUE""#, "1"] {
+            assert!(markers(value).unwrap()[0].expire_delete_markers, "{value}");
+        }
+        assert!(markers(r#""yes""#).unwrap_err().contains("true or false"));
+        assert!(markers(r#""False""#).unwrap_err().contains("deletes nothing"));
+    }
+
+    #[test]
+    fn an_empty_prefix_deletes_in_the_whole_bucket_only_if_that_is_meant() {
+        let file =
+            |parts: &str| format!(r#"[{{"Status": "Enabled", {parts}, "Expiration": {{"Days": 1}}}}]"#);
+        for parts in
+            [r#""Prefix": """#, r#""Filter": {"Prefix": ""}"#, r#""Filter": {"And": {"Prefix": ""}}"#]
+        {
+            assert!(lifecycle(&file(parts)).unwrap_err().contains("--whole-bucket"), "{parts}");
+            assert!(super::lifecycle(&file(parts), true).is_ok(), "{parts}");
+        }
+        assert!(lifecycle(&file(r#""Filter": {}"#)).is_ok());
+        assert!(
+            with(r#""Prefix": "", "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 1}"#).is_ok()
+        );
+    }
+
+    #[test]
     fn a_rule_is_refused_and_never_widened() {
         for (parts, named) in [
             (r#""Transitions": [{"Days": 1, "StorageClass": "GLACIER"}]"#, "Transition are not supported"),
@@ -240,6 +322,7 @@ mod tests {
             (r#""Filter": {"Prefix": "tmp/"}, "Filter": {}"#, "Filter twice"),
             (r#""Filter": {"Prefix": "tmp/", "Prefix": ""}"#, "Prefix twice"),
             (r#""Filter": {"Prefix": null}"#, "Prefix is null"),
+            (r#""Filter": {"Prefix": 1.10}"#, "Prefix cannot be a number"),
             (r#""Filter": {"Prefix": []}"#, "Prefix cannot be a list"),
             (r#""Filter": {"Prefix": {}}"#, "Prefix must be a text"),
             (r#""Filter": {"And": {"Tags": {}}}"#, "Tags must be a list"),

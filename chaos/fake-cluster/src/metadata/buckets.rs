@@ -92,6 +92,14 @@ impl Shared {
         Ok(Response::new(CommitPosition { position: world.metadata.position }))
     }
 
+    /// No bucket has rules.
+    pub async fn get_lifecycle(
+        &self,
+        _: Request<GetLifecycleRequest>,
+    ) -> Result<Response<Lifecycle>, Status> {
+        Ok(Response::new(Lifecycle { position: self.enter()?.metadata.position, ..Default::default() }))
+    }
+
     pub async fn get_cors(&self, _: Request<GetCorsRequest>) -> Result<Response<CorsRules>, Status> {
         let world = self.enter()?;
         let rules = world.metadata.cors.clone();

@@ -50,6 +50,7 @@ answers! {
     get_file_access(GetFileAccessRequest) -> FileAccess;
     get_bucket_tags(GetBucketTagsRequest) -> BucketTags;
     set_bucket_tags(SetBucketTagsRequest) -> CommitPosition;
+    get_lifecycle(GetLifecycleRequest) -> Lifecycle;
     get_cors(GetCorsRequest) -> CorsRules;
     set_cors(SetCorsRequest) -> CommitPosition;
     open_read(OpenReadRequest) -> OpenReadResponse;
