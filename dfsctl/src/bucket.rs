@@ -1,11 +1,13 @@
 //! `dfsctl bucket`.
 
+mod deletion;
+
 use std::path::{Path, PathBuf};
 
 use admin_json::{Dialect, lock_rule_text};
 use clap::{Subcommand, ValueEnum};
 use dfs_client::v1::preview_change_request::Change;
-use dfs_client::{BucketOptions, Client, ErrorCode, Policy, v1};
+use dfs_client::{BucketOptions, Client, Policy, v1};
 use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
 use dfsctl_kit::erasure_choice::ErasureChoice;
@@ -23,7 +25,7 @@ use crate::lost_links::{self, SideEffects};
 use crate::notifications::{self, NotifyArgs};
 use crate::{CliError, Context, Exit, bucket_conversion, flag_values, format, quota, table};
 
-/// Create, list, show, change, share and remove buckets
+/// Create, list, show, change, share, remove and restore buckets
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  dfsctl bucket create photos\n  dfsctl bucket create scratch --copies 1 --trash-retention 0\n  dfsctl bucket set photos --trash-retention 7d\n  dfsctl bucket set photos --copies 3   # stored files follow: dfsctl bucket show photos\n  dfsctl bucket create archive --erasure 4+2\n  dfsctl bucket create logs --compression zstd\n  dfsctl bucket set photos --erasure 4+2 --dry-run\n  dfsctl bucket set photos --erasure 4+2 --wait"
@@ -54,6 +56,9 @@ enum BucketCommand {
         /// Also owner, copies, and how much is in them
         #[arg(long, short)]
         long: bool,
+        /// List the deleted buckets that you can restore instead
+        #[arg(long)]
+        deleted: bool,
     },
     /// Show a bucket
     Show {
@@ -142,16 +147,9 @@ enum BucketCommand {
     Lifecycle(LifecycleArgs),
     Cors(CorsArgs),
     Notify(NotifyArgs),
-    /// Remove an empty bucket
-    Rm {
-        #[arg(value_parser = flag_values::bucket)]
-        name: String,
-        /// Also delete the deleted files that it still keeps, for good. Needs feature level 12
-        #[arg(long)]
-        purge_trash: bool,
-        #[command(flatten)]
-        countdown: Countdown,
-    },
+    Rm(deletion::RmArgs),
+    Restore(deletion::RestoreArgs),
+    Purge(deletion::PurgeArgs),
 }
 
 #[derive(clap::Args, Debug)]
@@ -330,7 +328,8 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
             }
             context.output.result(&bucket_json(&bucket), || format!("dfs://{}/", bucket.name))
         }
-        BucketCommand::Ls { long } => list(&client, long, context).await,
+        BucketCommand::Ls { deleted: true, .. } => deletion::list(&client, context).await,
+        BucketCommand::Ls { long, .. } => list(&client, long, context).await,
         BucketCommand::Show { name } => {
             let mut bucket = client.bucket(&name).await?;
             let backlog = Backlog::of_bucket(&client, &mut bucket).await?;
@@ -438,56 +437,10 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
         BucketCommand::Lifecycle(args) => lifecycle::run(args, context).await,
         BucketCommand::Cors(args) => cors::run(args, context).await,
         BucketCommand::Notify(args) => notifications::run(args, context).await,
-        BucketCommand::Rm { name, purge_trash, countdown } => {
-            if purge_trash {
-                let plan = format!(
-                    "if the bucket {name} has only deleted files, this removes it, and deletes them for good"
-                );
-                countdown.announce(context, &plan).await?;
-            }
-            let deleted = match purge_trash {
-                true => client.delete_bucket_with_trash(&name).await,
-                false => client.delete_bucket(&name).await,
-            };
-            let done = match deleted {
-                Err(error) if error.code == ErrorCode::BucketNotEmpty => {
-                    let hint = what_is_left(&client, &name, purge_trash).await;
-                    return Err(CliError::from(error).with_hint(hint));
-                }
-                done => done?,
-            };
-            let erased = (done.erased_unix_ms > 0).then(|| format::time(done.erased_unix_ms));
-            if let Some(erased) = &erased {
-                context.output.note(format!(
-                    "the key of {name} is destroyed. Logs and snapshots of the metadata servers may have it until {erased}, \
-                     wrapped by the master key. Backups that were made before have it until you delete them."
-                ));
-            }
-            let value = json!({ "name": name, "position": done.position, "key_erased_by": erased });
-            context.output.result(&value, String::new)
-        }
+        BucketCommand::Rm(args) => deletion::rm(args, &client, context).await,
+        BucketCommand::Restore(args) => deletion::restore(args, &client, context).await,
+        BucketCommand::Purge(args) => deletion::purge(args, &client, context).await,
     }
-}
-
-/// What to know before a bucket is emptied. The cluster's own message is about the first name in the bucket. If that file
-/// was deleted, it does not say that there are others, which nobody deleted.
-async fn what_is_left(client: &Client, name: &str, purge_trash: bool) -> String {
-    let usage = client.bucket(name).await.ok().and_then(|bucket| bucket.usage);
-    let current =
-        usage.filter(|usage| !usage.counting).and_then(|usage| usage.stored).map(|stored| stored.files);
-    let left = match current {
-        Some(0) if purge_trash => {
-            "all files in it are deleted, but --purge-trash needs feature level 12 and the right to purge every file".to_owned()
-        }
-        Some(0) => format!(
-            "all files in it are deleted, and are kept for a while: `dfsctl bucket rm --purge-trash {name}` removes it with them"
-        ),
-        Some(count) => format!("files, past versions and delete markers in it: {count}"),
-        None => format!("`dfsctl ls -r dfs://{name}/` shows the files in it that nobody has deleted"),
-    };
-    format!(
-        "{left}. `dfsctl rm -r --purge dfs://{name}/` deletes for good all in it that no lock or policy protects"
-    )
 }
 
 async fn list(client: &Client, long: bool, context: &Context) -> Result<(), CliError> {

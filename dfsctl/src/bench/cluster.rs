@@ -150,7 +150,7 @@ pub(super) async fn run(args: &ClusterBench, context: &Context) -> Result<(), Cl
     let removed = tokio::select! {
         biased;
         () = signals.next() => Err(CliError::interrupted("the clean-up was interrupted")),
-        removed = clean_up(&bucket, &contender.prefix, output) => removed,
+        removed = clean_up(&bucket, &contender.prefix, !args.names_server(), context) => removed,
     };
     report.left_bucket = removed.is_err().then(|| bucket.name.clone());
     let printed = if report.results.is_empty() { Ok(()) } else { output.result(&report, || report.text()) };
@@ -208,7 +208,13 @@ async fn measure(
         .map_err(|first| CliError::failed(format!("requests failed: {errors}. The first: {}", first.message)))
 }
 
-async fn clean_up(bucket: &ScratchBucket, prefix: &str, output: Output) -> Result<(), CliError> {
+async fn clean_up(
+    bucket: &ScratchBucket,
+    prefix: &str,
+    is_own_cluster: bool,
+    context: &Context,
+) -> Result<(), CliError> {
+    let output = context.output;
     note(output, &format!("Removing the bucket {}. Ctrl-C would leave it there.", bucket.name));
     let (mut deleted, mut noted) = (0, Instant::now());
     let progress = |objects| {
@@ -219,7 +225,26 @@ async fn clean_up(bucket: &ScratchBucket, prefix: &str, output: Output) -> Resul
         }
     };
     bucket.remove(&format!("{prefix}/"), progress).await?;
-    note(output, "The bucket is removed.\n");
+    note(output, "The bucket is removed.");
+    if !is_own_cluster || purge(&bucket.name, context).await.is_err() {
+        let name = &bucket.name;
+        note(
+            output,
+            &format!(
+                "A Distribute cluster keeps its trash until it expires, or until `dfsctl bucket purge {name}`."
+            ),
+        );
+    }
+    note(output, "");
+    Ok(())
+}
+
+/// S3 cannot purge the trash of a deleted bucket.
+async fn purge(name: &str, context: &Context) -> Result<(), CliError> {
+    let client = context.client().await?;
+    let deleted = client.deleted_buckets().await?;
+    let own = deleted.iter().find(|bucket| bucket.name == name);
+    client.purge_bucket(own.ok_or_else(|| CliError::failed("the bucket is not this user's"))?).await?;
     Ok(())
 }
 

@@ -1,7 +1,6 @@
 //! The bucket of one run of `dfsctl bench cluster`. It has a random name, so it is never one that a user has.
 //!
-//! Deleting the bucket is what empties its trash, which S3 cannot reach otherwise. Only keys below the run's own random
-//! prefix are deleted: an object that another client has put there keeps the bucket alive.
+//! Only keys below the run's own random prefix are deleted: an object that another client has put there keeps the bucket alive.
 
 use std::fmt::Write as _;
 use std::sync::Arc;
