@@ -90,9 +90,10 @@ export async function call(method, message) {
  * @param {M} method
  * @param {dfs.Methods[M][0]} message
  * @param {{position: string}} seen The response that the form shows.
+ * @param {{allowShared?: string}} [values] Of the form, which asks for this consent when the server wants it.
  */
-export const save = (method, message, { position }) =>
-  call(method, { ...message, mutation: { unchangedSince: position } });
+export const save = (method, message, { position }, { allowShared } = {}) =>
+  call(method, { ...message, mutation: { unchangedSince: position, allowShared: Boolean(allowShared) } });
 
 /** @type {(values: Record<string, string | number | undefined>) => string} */
 export const queryString = (values) =>

@@ -6,7 +6,7 @@ import { bytes, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { nameOf } from "../lib/route.js";
 import { useLoad, useStore } from "../lib/state.js";
-import { field, form, select } from "../ui/forms.js";
+import { field, form, select, sharedConsent } from "../ui/forms.js";
 import { copyField } from "../ui/overlays.js";
 import { button, notice, userText, whenLoaded } from "../ui/widgets.js";
 import { EARLIER_END, expiryChoices } from "./ending.js";
@@ -72,9 +72,7 @@ function linkForm({ path, isUpload, mayWrite, made }, terms) {
           ${isUpload && checkbox("Ask visitors for their name", "asksName", {}, "What they type is put before the names of their files.")}
         </div>
       </details>`,
-      isUpload &&
-        terms?.uploadReaders !== "UPLOAD_READERS_CHOSEN_USERS" &&
-        checkbox("Let them read what visitors send", "allowShared", { required: true }),
+      isUpload && terms?.uploadReaders !== "UPLOAD_READERS_CHOSEN_USERS" && sharedConsent(),
     ],
     async submit({ days, password, uses, size, files, label, title = "", showsMaker, asksName, allowShared }) {
       const upload = isUpload ? { maxBytes: Number(size), maxFiles: Number(files) } : undefined;

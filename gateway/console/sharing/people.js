@@ -27,11 +27,14 @@ const accessChange = (path, name, actions) =>
     ? { shareBucket: { bucket: bucketOf(path), with: name, actions } }
     : { shareFolder: { path, with: name, actions } };
 
-/** `seen`: the list in which an existing grant was changed. @param {string} path @param {string} name @param {number} actions */
-export async function setAccess(path, name, actions, seen = { position: "0" }) {
+/**
+ * `seen`: the list in which an existing grant was changed. `values`: those of the form.
+ * @param {string} path @param {string} name @param {number} actions
+ */
+export async function setAccess(path, name, actions, seen = { position: "0" }, values = {}) {
   const { shareBucket, shareFolder = {} } = accessChange(path, name, actions);
-  if (shareBucket) return save("ShareBucket", shareBucket, seen);
-  const response = await save("ShareFolder", shareFolder, seen);
+  if (shareBucket) return save("ShareBucket", shareBucket, seen, values);
+  const response = await save("ShareFolder", shareFolder, seen, values);
   if (actions) await keepFolder(path);
   return response;
 }
@@ -101,7 +104,7 @@ function audienceQuestion(path, { name, actions }, close) {
       html`<h3>${title}</h3>`,
       html`<p>${who} will be able to ${roleEffect(actions)}. That holds for <strong>all of ${userText(nameOf(path))}</strong>, also for files that come later.</p>`,
     ],
-    submit: () => setAccess(path, name, actions).then(close),
+    submit: (values) => setAccess(path, name, actions, undefined, values).then(close),
   });
 }
 

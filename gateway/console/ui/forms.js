@@ -1,6 +1,8 @@
 // Forms keep what was typed when they fail, and say why.
 import { h } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { checkbox } from "../admin/fields.js";
+import { ApiError } from "../lib/api.js";
 import { errorText } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { reloadViews } from "../lib/state.js";
@@ -23,6 +25,7 @@ const ERROR_MARGIN = "72px";
 /** @param {FormOptions} options */
 function Form({ action, fields, submit, cancel, danger, inline }) {
   const [state, setState] = useState({ busy: false, error: "" });
+  const [asksConsent, askConsent] = useState(false);
   const { busy, error } = state;
   const buttons = useRef(/** @type {HTMLElement | null} */ (null));
   useLayoutEffect(() => {
@@ -40,13 +43,15 @@ function Form({ action, fields, submit, cancel, danger, inline }) {
       await submit(Object.fromEntries([...new FormData(event.target)].map(([name, value]) => [name, String(value)])));
       setState({ busy: false, error: "" });
     } catch (error) {
+      const isShared = error instanceof ApiError && error.reason === "upload_folder_shared";
+      if (isShared && !event.target.elements.namedItem("allowShared")) askConsent(true);
       setState({ busy: false, error: errorText(error) });
     }
     reloadViews();
   };
   return html`
     <form class=${inline ? "inline" : "stack"} onSubmit=${onSubmit}>
-      ${fields}${error && notice("bad", error)}
+      ${fields}${asksConsent && sharedConsent(false)}${error && notice("bad", error)}
       <div class="row end" ref=${buttons}>
         ${cancel && button("Cancel", cancel)}
         <button class="button ${danger ? "danger" : inline ? "" : "primary"}" aria-disabled=${busy}>${action}</button>
@@ -56,6 +61,10 @@ function Form({ action, fields, submit, cancel, danger, inline }) {
 
 /** @param {FormOptions} options */
 export const form = (options) => h(Form, options);
+
+/** The server wants it before a folder has both an upload link and a wide circle of readers. */
+export const sharedConsent = (required = true) =>
+  checkbox("Let them read what visitors send", "allowShared", { required });
 
 /** @type {(label: string, name: string, attributes?: Record<string, unknown>, hint?: string) => Children} */
 export const field = (label, name, attributes, hint) => html`

@@ -38,7 +38,11 @@ function editBlock(name, old) {
       const seen = await read(name, BLOCK);
       const block = { ...seen.block };
       for (const [flag] of BLOCKS) if (!!values[flag] !== !!old?.[flag]) block[flag] = !!values[flag];
-      await save("SetBucketAccess", { name, setting: BLOCK, block }, seen);
+      if (BLOCKS.every(([flag]) => !!block[flag] === !!seen.block?.[flag])) return;
+      // A new bucket ignores public ACLs without a block. As part of one, that would also close what is published.
+      const publicAcls = !block.ignoreLists;
+      if (seen.ignoresListsByDefault) block.ignoreLists = false;
+      await save("SetBucketAccess", { name, setting: BLOCK, block, publicAcls }, seen, values);
     },
   });
 }
@@ -63,11 +67,11 @@ function editPolicy(name, old) {
       ...policyChanges(old, policy),
       ...(await effectsOf({ setBucketAccess: change(policy) })),
     ],
-    async submit({ policy }) {
+    async submit({ policy, allowShared }) {
       const seen = await read(name, POLICY);
       if (seen.policy !== old)
         throw new Error("the policy was changed meanwhile: copy your text, cancel, and look at it again");
-      await save("SetBucketAccess", change(policy), seen);
+      await save("SetBucketAccess", change(policy), seen, { allowShared });
     },
   };
   reviewDialog(`Policy of ${name}`, options, { wide: true });

@@ -53,7 +53,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::SetBucketAccess) -> OpResult {
             if !block.ignore_lists && ctx.feature_level()? >= RELEASE_0_13 {
                 let were_ignored = Rules(before.clone()).ignores_public_acls(&bucket);
                 let blocks_nothing = block == v1::PublicAccessBlock::default();
-                access_lists::set_public_acls(ctx, id, blocks_nothing || !were_ignored)?;
+                access_lists::set_public_acls(
+                    ctx,
+                    id,
+                    c.public_acls.unwrap_or(blocks_nothing || !were_ignored),
+                )?;
             }
             rules.block = c.block;
         }

@@ -95,5 +95,17 @@ mod tests {
             assert!(!ignores_after(&mut world, name, false, false), "{name}");
             assert!(!ignores_after(&mut world, name, true, false), "{name}");
         }
+        // The console says what it means, whatever else the block has.
+        for allowed in [false, true] {
+            let change = v1::SetBucketAccess {
+                name: "new".into(),
+                setting: v1::AccessSetting::PublicAccessBlock.into(),
+                block: Some(v1::PublicAccessBlock { refuse_policy: allowed, ..Default::default() }),
+                public_acls: Some(allowed),
+                ..Default::default()
+            };
+            world.ok(ann, Kind::SetBucketAccess(change));
+            assert_eq!(world.bucket("new").ignores_public_acls, !allowed);
+        }
     }
 }

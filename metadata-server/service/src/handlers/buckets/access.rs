@@ -159,6 +159,7 @@ impl Session {
                 )?),
             },
             block: request.block,
+            public_acls: request.public_acls,
             ownership: ownership.into(),
         });
         let result = self.propose(&request.mutation, kind).await?;
