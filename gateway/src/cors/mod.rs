@@ -8,6 +8,9 @@
 
 pub mod page;
 
+use std::sync::Arc;
+
+use axum::response::Response;
 use dfs_client::DfsError;
 use dfs_client::v1::CorsRule;
 use http::header::VARY;
@@ -18,6 +21,13 @@ use crate::Gateway;
 
 /// The answer depends on these headers of the request, which caches have to know.
 const DEPENDS: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
+
+/// What `cors_origins` exposes, beside the headers that every page may read.
+#[rustfmt::skip]
+const EXPOSED: &[&str] = &[
+    "ETag", "Content-Range", "Content-Disposition", "x-amz-version-id", "Accept-Ranges", "Content-Encoding", "Date",
+    "Retry-After", "x-amz-bucket-region", "x-amz-request-id", "*",
+];
 
 /// Why a page may not send its request.
 #[derive(Debug)]
@@ -37,7 +47,7 @@ pub fn default_rules(origins: &[String]) -> Vec<CorsRule> {
         methods: owned(&["GET", "HEAD", "PUT", "POST", "DELETE"]),
         headers: owned(&["*"]),
         // A browser takes the star as a name if the page sends credentials.
-        exposed: owned(&["ETag", "Content-Range", "Content-Disposition", "x-amz-version-id", "*"]),
+        exposed: owned(EXPOSED),
         ..Default::default()
     };
     if rule.origins.is_empty() { Vec::new() } else { vec![rule] }
@@ -47,33 +57,45 @@ pub fn default_rules(origins: &[String]) -> Vec<CorsRule> {
 /// bucket has no rules.
 ///
 /// # Errors
-/// Also if there is no such bucket.
+/// If no rule allows it, or the rules cannot be read.
 pub async fn preflight(
     gateway: &Gateway,
     bucket: &str,
     page: &Page,
     defaults: &[CorsRule],
 ) -> Result<HeaderMap, Refusal> {
-    let rules = gateway.cors.get(&gateway.client, bucket).await.map_err(Refusal::Failed)?;
+    let rules = rules_of(gateway, bucket).await.map_err(Refusal::Failed)?;
     let rules = if rules.is_empty() { defaults } else { &rules[..] };
     let mut answer = page.allowed(rules).ok_or(Refusal::Forbidden)?;
     answer.insert(VARY, HeaderValue::from_static(DEPENDS));
     Ok(answer)
 }
 
-/// Adds the headers to an answer with which the browser lets the page read it.
+/// Adds the headers to a response with which the browser lets the page read it. `asked` is the page and its bucket, if a page of
+/// another site has asked.
 pub async fn show(
     gateway: &Gateway,
-    bucket: &str,
-    page: &Page,
+    asked: Option<(&Page, &str)>,
     defaults: &[CorsRule],
-    answer: &mut HeaderMap,
+    response: &mut Response,
 ) {
-    // If the cluster does not answer, the page may not read it.
-    let Ok(rules) = gateway.cors.get(&gateway.client, bucket).await else { return };
+    let Some((page, bucket)) = asked else {
+        // Otherwise a cache would give this response, which allows no page, to a page that asks later.
+        response.headers_mut().append(VARY, HeaderValue::from_static("Origin"));
+        return;
+    };
+    response.headers_mut().append(VARY, HeaderValue::from_static(DEPENDS));
+    let rules = match Box::pin(rules_of(gateway, bucket)).await {
+        Ok(rules) => rules,
+        // The bucket may allow less than the defaults. An error of the server tells nothing about it.
+        Err(_) if response.status().is_server_error() => Arc::default(),
+        Err(_) => return,
+    };
     let rules = if rules.is_empty() { defaults } else { &rules[..] };
-    if !rules.is_empty() {
-        answer.append(VARY, HeaderValue::from_static(DEPENDS));
-        answer.extend(page.allowed(rules).unwrap_or_default());
-    }
+    response.headers_mut().extend(page.allowed(rules).unwrap_or_default());
+}
+
+/// An empty name stands for a request that is about no bucket.
+async fn rules_of(gateway: &Gateway, bucket: &str) -> Result<Arc<Vec<CorsRule>>, DfsError> {
+    if bucket.is_empty() { Ok(Arc::default()) } else { gateway.cors.get(&gateway.client, bucket).await }
 }

@@ -4,31 +4,49 @@ use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::ErrorCode;
 use dfs_client::v1::CorsRule;
+use dfs_types::BucketName;
+use http::header::ACCESS_CONTROL_ALLOW_ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 use s3_protocol::cors_rules::{CONFIGURATION, read};
 
-use super::address::Address;
 use super::error::S3Error;
 use super::request::Request;
 use super::xml::Writer;
-use crate::Gateway;
 use crate::cors::{self, Page, Refusal};
+use crate::{Gateway, percent, virtual_host};
 
-/// The page of another site that wants to read an answer, and the bucket that it is about.
-pub fn page(gateway: &Gateway, head: &Parts) -> Option<(Page, String)> {
-    let page = Page::of(head).filter(|_| head.method != Method::OPTIONS)?;
-    let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts).ok()?;
-    (!address.bucket.is_empty()).then_some((page, address.bucket))
+/// Around every request of the S3 port, so that a page can also read why the gateway has not admitted it.
+pub async fn around<F: Future<Output = Response>>(
+    gateway: &Gateway,
+    request: axum::extract::Request,
+    next: impl FnOnce(axum::extract::Request) -> F,
+) -> Response {
+    let (head, body) = request.into_parts();
+    let page = Page::of(&head).filter(|_| head.method != Method::OPTIONS);
+    let asked = page.map(|page| (page, bucket(gateway, &head)));
+    let mut response = next(axum::extract::Request::from_parts(head, body)).await;
+    // A preflight that was allowed has all its headers.
+    if !response.headers().contains_key(ACCESS_CONTROL_ALLOW_ORIGIN) {
+        let asked = asked.as_ref().map(|(page, bucket)| (page, bucket.as_str()));
+        cors::show(gateway, asked, &gateway.behaviour.default_cors, &mut response).await;
+    }
+    response
+}
+
+/// Also if the key is invalid. Empty: the request names nothing that could be a bucket.
+fn bucket(gateway: &Gateway, head: &Parts) -> String {
+    let in_host = virtual_host::bucket(&head.uri, &head.headers, &gateway.behaviour.hosts).ok().flatten();
+    let in_path = || Some(percent::decode(head.uri.path().split('/').nth(1)?)?.split('/').next()?.to_owned());
+    in_host.or_else(in_path).filter(|name| name.parse::<BucketName>().is_ok()).unwrap_or_default()
 }
 
 /// OPTIONS. What the URL asks for does not matter, and nothing of it is looked at but the bucket.
 pub async fn preflight(gateway: &Gateway, head: &Parts) -> Result<Response, S3Error> {
-    let address = Address::of(&head.uri, &head.headers, &gateway.behaviour.hosts)?;
     let page = Page::of(head).filter(|page| page.asks).ok_or_else(|| {
         S3Error::new("BadRequest", "the headers origin and access-control-request-method are needed")
     })?;
-    let answer = cors::preflight(gateway, &address.bucket, &page, &gateway.behaviour.default_cors)
+    let answer = cors::preflight(gateway, &bucket(gateway, head), &page, &gateway.behaviour.default_cors)
         .await
         .map_err(|no| match no {
             Refusal::Forbidden => S3Error::new("AccessForbidden", "no CORS rule of the bucket allows this"),

@@ -84,7 +84,6 @@ pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extr
         return response;
     }
     let (uri, host) = (head.uri.clone(), head.headers.get(HOST).cloned());
-    let page = cors::page(gateway, &head);
     let (meant, has_token) = (Port::meant_by(&head), has_bearer_token(&head));
     let mut name = None;
     let mut answer = serve(gateway, head, body, &mut name).await.unwrap_or_else(|error| {
@@ -106,10 +105,6 @@ pub async fn answer(gateway: &Arc<Gateway>, health: &Health, request: axum::extr
         };
         error.about(uri.path()).into_response()
     });
-    if let Some((page, bucket)) = page {
-        let defaults = &gateway.behaviour.default_cors;
-        Box::pin(crate::cors::show(gateway, &bucket, &page, defaults, answer.headers_mut())).await;
-    }
     if let Some(id) = request_id::current() {
         answer.headers_mut().insert(REQUEST_ID, id.header());
     }

@@ -83,7 +83,8 @@ impl S3Port {
                 .await;
         }
         let handle = |request| s3::answer(&self.gateway, &self.health, request);
-        observe::run(methods, request, |request| self.requests.admit(request, handle)).await
+        let admit = |request| self.requests.admit(request, handle);
+        observe::run(methods, request, |request| s3::cors::around(&self.gateway, request, admit)).await
     }
 
     /// No bucket can be called `s`. But where the host names the bucket, `/s/` begins a key.

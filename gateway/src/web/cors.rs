@@ -14,16 +14,15 @@ use crate::{Gateway, percent};
 /// Middleware (`axum::middleware::from_fn_with_state`).
 pub async fn middleware(State(gateway): State<Gateway>, request: Request, next: Next) -> Response {
     let (head, body) = request.into_parts();
-    let asked = Page::of(&head).zip(bucket(&head).or_else(|| super::events::bucket(&head)));
-    if let Some((page, bucket)) = &asked
-        && page.asks
-    {
-        return preflight(&gateway, bucket, page).await;
+    let Some(bucket) = bucket(&head).or_else(|| super::events::bucket(&head)) else {
+        return next.run(Request::from_parts(head, body)).await;
+    };
+    let page = Page::of(&head);
+    if let Some(page) = page.as_ref().filter(|page| page.asks) {
+        return preflight(&gateway, &bucket, page).await;
     }
     let mut answer = next.run(Request::from_parts(head, body)).await;
-    if let Some((page, bucket)) = asked {
-        cors::show(&gateway, &bucket, &page, &[], answer.headers_mut()).await;
-    }
+    cors::show(&gateway, page.as_ref().zip(Some(bucket.as_str())), &[], &mut answer).await;
     answer
 }
 

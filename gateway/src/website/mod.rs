@@ -97,9 +97,7 @@ impl Visit<'_> {
             let location = locations::of_other_host(website, &head.uri, plain_http::browser_has_tls(head));
             redirect(StatusCode::MOVED_PERMANENTLY, &location)?
         };
-        if let Some(page) = page {
-            cors::show(gateway, bucket, &page, &[], response.headers_mut()).await;
-        }
+        cors::show(gateway, page.as_ref().zip(Some(bucket)), &[], &mut response).await;
         Ok(response)
     }
 
