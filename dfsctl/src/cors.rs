@@ -109,24 +109,10 @@ fn normalized(origin: &str) -> String {
     origin.strip_suffix(own_port).unwrap_or(&origin).to_owned()
 }
 
-/// Whether a browser could send an origin that fits this one.
-fn can_match(origin: &str) -> bool {
-    match origin.split_once("://") {
-        Some((_, host)) => !host.contains('/'),
-        None => origin.starts_with('*') || origin == "null",
-    }
-}
-
 pub(crate) async fn run(args: CorsArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     let mut rules = client.cors(&args.bucket).await?;
     if let Some(changed) = args.changed(rules.clone())? {
-        let new = changed.iter().filter(|rule| !rules.contains(rule));
-        for origin in new.flat_map(|rule| &rule.origins).filter(|origin| !can_match(origin)) {
-            context.output.warning(format!(
-                "no browser sends the origin {origin}: write a scheme and a host without a path, as in https://app.example.com"
-            ));
-        }
         client.set_cors(&args.bucket, &changed).await?;
         for old in rules.iter().filter(|old| args.from_file.is_some() && !changed.contains(old)) {
             context.output.warning(format!(
@@ -199,8 +185,6 @@ mod tests {
             let rules = after(&format!("cors photos --set new --origin {typed}")).unwrap();
             assert_eq!(rules[2].1, "https://app.example.com: GET, HEAD");
         }
-        assert!(["*", "*.example.com", "http://localhost:8080"].into_iter().all(can_match));
-        assert!(!["app.example.com", "https://example.com/app"].into_iter().any(can_match));
     }
 
     #[test]

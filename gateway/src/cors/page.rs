@@ -9,6 +9,7 @@ use http::header::{
 };
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
+use s3_protocol::cors_rules::{items, origins};
 
 /// Most headers that a page can ask for at once. Each is compared with all rules, and anybody can send such a question.
 const MOST_HEADERS: usize = 64;
@@ -61,14 +62,20 @@ impl Page {
 
     /// The pattern in the rule that fits the page's site, if the rule allows what the page wants.
     fn fits<'r>(&self, rule: &'r CorsRule) -> Option<&'r str> {
-        // People copy origins from the address bar, which ends them with a slash. Browsers send none.
-        let origin =
-            rule.origins.iter().find(|pattern| matches(pattern.trim_end_matches('/'), &self.origin))?;
-        let known = |name: &String| rule.headers.iter().any(|pattern| matches(pattern, name));
+        // Browsers leave out the port of the scheme, and rules may name it.
+        let port = if self.origin.starts_with("https:") { 443 } else { 80 };
+        let has_port = self.origin.rsplit(':').next().is_some_and(|end| end.parse::<u16>().is_ok());
+        let with_port =
+            (self.origin.starts_with("http") && !has_port).then(|| format!("{}:{port}", self.origin));
+        let origin = origins(rule).find(|pattern| {
+            matches(pattern, &self.origin)
+                || with_port.as_ref().is_some_and(|origin| matches(pattern, origin))
+        })?;
+        let known = |name: &String| items(&rule.headers).any(|pattern| matches(pattern, name));
         let fits = rule.methods.contains(&self.method)
             && self.headers.len() <= MOST_HEADERS
             && self.headers.iter().all(known);
-        fits.then_some(origin.as_str())
+        fits.then_some(origin)
     }
 }
 
@@ -122,6 +129,20 @@ mod tests {
     fn an_origin_with_a_slash_at_its_end_matches() {
         let page = page("GET", &[("origin", "https://app.example.com")]);
         assert!(page.fits(&rule(&["https://app.example.com/"], &["GET"], &[])).is_some());
+    }
+
+    #[test]
+    fn a_rule_may_name_the_default_port_and_several_headers_in_one_entry() {
+        let rule = rule(&["https://App.Example.com:443"], &["GET"], &["Content-Type, Authorization"]);
+        for (origin, fits) in [
+            ("https://app.example.com", true),
+            ("http://app.example.com", false),
+            ("https://app.example.com:8443", false),
+        ] {
+            let page =
+                page("GET", &[("origin", origin), ("access-control-request-headers", "authorization")]);
+            assert_eq!(page.fits(&rule).is_some(), fits, "{origin}");
+        }
     }
 
     #[test]

@@ -2,9 +2,10 @@
 
 use dfs_proto::v1;
 use dfs_proto::v1::command::Kind;
-use dfs_types::{BucketName, DfsError};
+use dfs_types::{BucketName, DfsError, ErrorCode};
 use metadata_core::authz::{BucketChange, Target, require_not_denied};
 use metadata_core::query;
+use s3_protocol::cors_rules::check_patterns;
 
 use crate::pipeline::Operations;
 use crate::pipeline::session::Session;
@@ -23,6 +24,11 @@ impl Session {
         let (bucket, view) = self.bucket_to_change(&name, &[BucketChange::Cors]).await?;
         if request.rules.is_empty() {
             require_not_denied(&view, self.viewer()?, Target::of(&bucket), "s3:DeleteBucketCors")?;
+        }
+        // Tools write all rules back when they change one.
+        let stored = query::cors_by_name(&view, name.as_str())?;
+        for rule in request.rules.iter().filter(|rule| !stored.contains(rule)) {
+            check_patterns(rule).map_err(|why| DfsError::new(ErrorCode::InvalidArgument, why))?;
         }
         drop(view);
         let kind = Kind::SetCors(v1::SetCors { name: name.to_string(), rules: request.rules });
