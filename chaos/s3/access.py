@@ -60,7 +60,7 @@ def lists(s3, somebody, stranger, refused):
     refused("AccessDenied", stranger.put_object, Bucket=BUCKET, Key="film", Body=b"a" * 100_000)
     refused("AccessDenied", stranger.create_multipart_upload, Bucket=BUCKET, Key="film")
     refused("AccessDenied", stranger.get_object, Bucket=BUCKET, Key="note")
-    assert s3.get_object(Bucket=BUCKET, Key="note")["Body"].read() == b"hello"
+    assert s3.get_object(Bucket=BUCKET, Key="note")["Body"].read() == b"a" * 100_000
     s3.put_bucket_acl(Bucket=BUCKET, ACL="private")
     refused("AccessDenied", stranger.list_objects_v2, Bucket=BUCKET)
 

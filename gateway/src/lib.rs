@@ -53,6 +53,8 @@ pub struct Gateway {
     pub client: Client,
     /// For content that comes in, of all callers together.
     pub incoming: content::upload_memory::UploadMemory,
+    /// The same for anonymous callers, who share it with the visitors of upload links.
+    pub anonymous_incoming: content::upload_memory::UploadMemory,
     pub md5: content::md5::workers::Md5Workers,
     /// Places for requests that go to the cluster before anybody has proved whose they are.
     pub unproven: Arc<Semaphore>,

@@ -137,9 +137,11 @@ impl Server {
         if setup.cache_bytes > 0 {
             reader = reader.with_cache(&ChunkCache::new(setup.cache_bytes, telemetry::looked_up));
         }
+        let strangers = web::strangers::SharedMemory::new(&setup.memory);
         let gateway = Gateway {
             client: reader,
             incoming: uploads.clone(),
+            anonymous_incoming: strangers.uploads.clone(),
             md5: Md5Workers::new(setup.memory.md5_backlog, admission::Resources::detect().cores),
             unproven: Arc::new(Semaphore::new(MAX_UNPROVEN_REQUESTS)),
             behaviour: Arc::new(setup.behaviour),
@@ -149,7 +151,6 @@ impl Server {
             watchers: Watchers::new(shutdown.clone()),
         };
 
-        let strangers = web::strangers::SharedMemory::new(&setup.memory);
         let web_url = setup.ipfs.web_url.clone();
         let is_plain_on_purpose = setup.console.as_ref().is_some_and(|one| one.site == ConsoleSite::AnyHost)
             && !web_url.as_ref().is_some_and(|url| url.starts_with("https:"));

@@ -70,9 +70,16 @@ pub fn copied_object(source: &str) -> Option<(String, String)> {
 
 /// Whether anonymous callers can ever do this in any bucket. If not, the gateway need not read the body.
 pub fn allows_anonymous(request: &S3Request) -> bool {
+    use Operation::*;
     match request.operation() {
-        Some(Operation::DeleteObjects) => true,
-        Some(Operation::PutObject | Operation::DeleteObject) => request.header(COPY_SOURCE).is_none(),
+        Some(
+            DeleteObjects
+            | CreateMultipartUpload
+            | UploadPart
+            | CompleteMultipartUpload
+            | AbortMultipartUpload,
+        ) => true,
+        Some(PutObject | DeleteObject) => request.header(COPY_SOURCE).is_none(),
         _ => is_read(&request.method),
     }
 }
@@ -263,12 +270,17 @@ mod tests {
     /// Everybody could send long documents for settings that they may not change.
     #[test]
     fn anonymous_callers_get_tickets_only_for_objects() {
-        for line in
-            ["GET /photos", "HEAD /photos/a", "PUT /photos/a", "DELETE /photos/a", "POST /photos?delete"]
-        {
+        for line in [
+            "GET /photos",
+            "HEAD /photos/a",
+            "PUT /photos/a",
+            "DELETE /photos/a",
+            "POST /photos?delete",
+            "POST /photos/a?uploads",
+        ] {
             assert!(allows_anonymous(&request(line, None)), "{line}");
         }
-        for line in ["PUT /photos", "PUT /photos?policy", "PUT /photos/a?tagging", "POST /photos/a?uploads"] {
+        for line in ["PUT /photos", "PUT /photos?policy", "PUT /photos/a?tagging"] {
             assert!(!allows_anonymous(&request(line, None)), "{line}");
         }
         assert!(!allows_anonymous(&request("PUT /photos/a", Some(("x-amz-copy-source", "photos/b")))));

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
 use dfs_client::v1::{DeleteRequest, EntityTag, FileInfo};
-use dfs_client::{Client, ErrorCode, FileRef, PutOptions};
+use dfs_client::{Client, ErrorCode, FileRef, PutOptions, Writer};
 use dfs_types::NULL_VERSION;
 use dfs_types::limits::{MAX_INLINE_BYTES, MAX_PARTS};
 use http::header::{CONTENT_LENGTH, CONTENT_RANGE, ETAG, RANGE, TRANSFER_ENCODING};
@@ -81,15 +81,20 @@ pub async fn put(request: &Request, body: Body) -> Result<Response, S3Error> {
     has_length(request.headers())?;
     let incoming = Incoming::signed(&request.caller, request.headers(), body)?;
     ranges::check_whole(request.headers(), incoming.length())?;
-    if request.is_strangers() && incoming.length().is_none_or(|length| length > MAX_INLINE_BYTES as u64) {
-        // The metadata service would refuse it too, but only after much of the body has come.
-        let kib = MAX_INLINE_BYTES / 1024;
-        return Err(S3Error::new(
-            "AccessDenied",
-            format!("without a key, an object can have at most {kib} KiB: sign the request"),
-        ));
-    }
+    check_anonymous(request, incoming.length()).await?;
     Ok(written(&write(request, incoming).await?))
+}
+
+/// Anybody gets a ticket, and [`store::put`] reads a short body, or one without a length, before it asks the cluster. So an
+/// anonymous caller first has to be allowed an upload, unless the body fits into the metadata.
+pub async fn check_anonymous(request: &Request, length: Option<u64>) -> Result<(), S3Error> {
+    let is_read_first =
+        length.is_none_or(|length| length > MAX_INLINE_BYTES as u64 && length <= Writer::SHORT_BYTES);
+    if request.is_strangers() && is_read_first {
+        // So short an upload is deferred, and leaves nothing in the state.
+        drop(Box::pin(request.client().write(&request.path(), 1, None)).await?);
+    }
+    Ok(())
 }
 
 /// The answer to a request that has made an object.

@@ -10,15 +10,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dfs_client::v1::{EntityTag, FormField, SignedForm};
 use dfs_types::ids::from_hex;
-use dfs_types::limits::MAX_INLINE_BYTES;
-use http::header::{AUTHORIZATION, HOST, LOCATION, REFERER, USER_AGENT};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, HOST, LOCATION, REFERER, USER_AGENT};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use s3_protocol::Target;
 
 use super::address::Address;
 use super::error::S3Error;
-use super::objects::{write, written};
+use super::objects::{check_anonymous, write, written};
 use super::request::Request;
 use super::xml::{Element, Writer};
 use super::{customer_key, refused, tagging};
@@ -55,6 +54,8 @@ pub async fn post(
     if head.headers.contains_key(AUTHORIZATION) {
         return Err(Fault::malformed("the request is signed in more than one way").into());
     }
+    let length =
+        head.headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
     let form = Form::read(&head.headers, body).await?;
     let key = form.field("key").filter(|key| !key.is_empty());
     let key = key.ok_or_else(|| Fault::malformed("the form has no field with the name key"))?;
@@ -75,10 +76,12 @@ pub async fn post(
             let (caller, allowed) = caller_of_form(&gateway, &head, shown).await?;
             (caller, allowed.least_bytes, allowed.most_bytes)
         }
-        None => (caller(&gateway, &head).await?, 0, MAX_INLINE_BYTES as u64),
+        None => (caller(&gateway, &head).await?, 0, u64::MAX),
     };
     refused::check(&head.method, &head.headers)?;
     let request = Request::new(gateway, caller, head, address, Vec::new());
+    // The file itself has no length, so it is read first however long the form is.
+    check_anonymous(&request, length.filter(|length| *length <= dfs_client::Writer::SHORT_BYTES)).await?;
     let wanted = Wanted::of(&form, bucket_url);
     let file = Incoming::of_form(form, least, most);
     let done = write(&request, file).await?;

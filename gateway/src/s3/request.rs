@@ -31,6 +31,7 @@ use crate::content::store::Claims;
 use crate::content::{checksums, conditions};
 use crate::fault::Fault;
 use crate::signed::{Caller, Incoming};
+use crate::web::strangers::network;
 
 pub struct Request {
     pub gateway: Arc<Gateway>,
@@ -45,7 +46,7 @@ pub struct Request {
 impl Request {
     /// `query` is that of `head`, decoded. Headers that a presigned URL has in its query count as if they were sent.
     pub fn new(
-        gateway: Arc<Gateway>,
+        mut gateway: Arc<Gateway>,
         caller: Caller,
         mut head: Parts,
         mut address: Address,
@@ -53,6 +54,12 @@ impl Request {
     ) -> Self {
         if caller.slashes.in_bucket {
             address.key = caller.slashes.key(&address.key).into_owned();
+        }
+        if caller.user == Some(PrincipalId::EVERYONE) && head.method == Method::PUT {
+            gateway = Arc::new(Gateway {
+                incoming: gateway.anonymous_incoming.clone(),
+                ..Gateway::clone(&gateway)
+            });
         }
         let is_query_signed = query.iter().any(|(name, _)| name == "X-Amz-Signature");
         let is_empty = head.method == Method::PUT
@@ -89,7 +96,11 @@ impl Request {
 
     /// For whom the memory of its body counts. A caller whose signature is not checked yet counts as anonymous.
     pub fn account(&self) -> PrincipalId {
-        self.caller.user.unwrap_or(PrincipalId::EVERYONE)
+        if self.is_strangers() {
+            network(&self.head)
+        } else {
+            self.caller.user.unwrap_or(PrincipalId::EVERYONE)
+        }
     }
 
     pub fn headers(&self) -> &HeaderMap {

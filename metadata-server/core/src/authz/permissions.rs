@@ -287,7 +287,8 @@ pub(super) fn forbidden(bucket: &v1::BucketRow, called: S3Action) -> DfsError {
 }
 
 pub(super) fn operation(viewer: &Viewer, operation: Operation) -> Decision {
-    if viewer.is_stranger() && !operation.is_for_strangers() {
+    let is_upload = viewer.has_anonymous_uploads() && operation.is_for_anonymous_uploads();
+    if viewer.is_stranger() && !operation.is_for_strangers() && !is_upload {
         let message = match operation {
             Operation::InitUpload => format!(
                 "without a credential one can put files of up to {} KiB: sign the request, or use a presigned URL",

@@ -21,6 +21,9 @@ pub enum DedupScope {
 impl DedupScope {
     /// For an upload of the viewer to `target`.
     pub fn of(kv: &dyn KvRead, viewer: &Viewer, target: Target<'_>) -> Result<Self, RowError> {
+        if viewer.is_stranger() {
+            return Ok(Self::Upload);
+        }
         if !is_narrowed(viewer) {
             return Ok(Self::Bucket);
         }
@@ -39,7 +42,9 @@ impl DedupScope {
 
 /// Whether the viewer may learn what the realm of a user, a credential or the cluster holds.
 pub fn may_probe(viewer: &Viewer, realm: RealmId) -> bool {
-    !is_narrowed(viewer) || (!has_session_policy(viewer) && realm == of_credential(viewer.credential()))
+    !viewer.is_stranger()
+        && (!is_narrowed(viewer)
+            || (!has_session_policy(viewer) && realm == of_credential(viewer.credential())))
 }
 
 pub(crate) fn of_credential(credential: CredentialId) -> RealmId {

@@ -278,14 +278,20 @@ impl Operation {
         )
     }
 
-    /// Whether somebody without a credential can do this where the owner of a bucket allows it. None of these operations plans a
-    /// transfer, or leaves work that only its caller could finish.
+    /// Whether somebody without a credential can do this where the owner of a bucket allows it, at every feature level.
     pub fn is_for_strangers(self) -> bool {
         use Operation::*;
         matches!(
             self,
             GetBucket | Stat | OpenRead | List | PutInline | Delete | GetBucketAccess | GetFileAccess
         )
+    }
+
+    /// What they can do too from feature level 13 on. They all have one id, so they get no list of uploads: only the caller who
+    /// has begun an upload knows its id.
+    pub fn is_for_anonymous_uploads(self) -> bool {
+        use Operation::*;
+        self.is_for_upload_links() || matches!(self, PutPart | ListParts | CompleteMultipart)
     }
 }
 

@@ -340,6 +340,10 @@ impl Viewer {
         self.feature_level >= RELEASE_0_13 || self.has_ticket()
     }
 
+    pub(super) fn has_anonymous_uploads(&self) -> bool {
+        self.feature_level >= RELEASE_0_13
+    }
+
     /// Whether the credential, or the ticket, may do less than its principal. Strangers have no credential at all.
     pub fn is_restricted(&self) -> bool {
         self.restriction.is_some() || self.scope.is_some() || self.given.is_some() || self.is_stranger()

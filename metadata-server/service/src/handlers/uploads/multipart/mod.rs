@@ -163,11 +163,14 @@ impl Session {
         page.truncate(limit);
         let owner = owner_of_all(view, bucket)?;
         let UploadKeys { key, bound, .. } = self.upload_keys(view, id, &row)?;
-        let upload = v1::MultipartInfo {
+        let mut upload = v1::MultipartInfo {
             expiration: query::upload_expiration(view, &row)?,
             user_metadata: open_root(&key, &bound, &row.sealed_root)?.user_metadata.into_iter().collect(),
             ..shown(&bucket.name, id, &row, owner.as_ref(), &mut OwnerNames::new(view))?
         };
+        if self.viewer()?.is_stranger() {
+            upload.owner_name.clear();
+        }
         Ok(v1::ListPartsResponse {
             upload: Some(upload),
             parts: page.iter().map(|(number, part)| shown_part(&kek, *number, part)).collect(),
