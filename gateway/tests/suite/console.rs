@@ -102,8 +102,8 @@ async fn a_zip_has_the_selected_files_and_folders() {
     }
     let form = format!("names={}", percent::encode(r#"["sub/","one","gone"]"#, true));
     let zip = Answer::read(begin(&bench, "POST /zip?path=/bucket/d/", OWN_PAGE, &form).await).await;
-    let names = ["d/one", "d/sub/two", "more", "subway", "three", "gone"];
-    assert_eq!((zip.status, names.map(|name| count(&zip, name.as_bytes()))), (200, [2, 2, 0, 0, 0, 0]));
+    let names = ["d/one", "d/sub/two", "more", "subway", "three", "d/gone", "\ngone\n"];
+    assert_eq!((zip.status, names.map(|name| count(&zip, name.as_bytes()))), (200, [2, 2, 0, 0, 0, 0, 1]));
     assert_eq!(count(&zip, END_OF_ZIP), 1);
 
     let other_page = "origin: http://localhost:2\r\nsec-fetch-site: same-site\r\n";

@@ -123,7 +123,9 @@ async fn a_folder_has_pages_and_comes_as_a_zip() {
     // A zip with such a file broke off in the middle, each time.
     bench.cluster.world.lock().metadata.forbidden = "/bucket/d/00".to_owned();
     let zip = joined(&visit(&bench, "GET", "?zip", "").await);
-    assert_eq!(zip[zip.len() - 22..][..12], *b"PK\x05\x06\0\0\0\0\x14\0\x14\0");
+    assert_eq!(zip[zip.len() - 22..][..12], *b"PK\x05\x06\0\0\0\0\x15\0\x15\0");
+    let has = |bytes: &[u8]| zip.windows(bytes.len()).filter(|window| *window == bytes).count();
+    assert_eq!((has(b"d/00"), has(b"d-INCOMPLETE.txt"), has(b":\n\n00\n")), (0, 2, 1));
     bench.stop().await;
 }
 

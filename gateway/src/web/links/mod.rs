@@ -20,6 +20,7 @@ mod facts;
 mod files;
 mod listed;
 mod names;
+mod omissions;
 mod pages;
 mod password;
 mod request;

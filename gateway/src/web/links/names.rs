@@ -34,6 +34,11 @@ impl Names {
         self.joined(path, false) + "/"
     }
 
+    /// For the list of files that the zip lacks. It lies beside the folder, so no file has this name.
+    pub fn of_omissions(&self) -> String {
+        format!("{}-INCOMPLETE.txt", self.folder)
+    }
+
     fn joined(&mut self, path: &str, has_empty_name: bool) -> String {
         while self.files.pop_if(|length| !path.starts_with(&self.last[..*length])).is_some() {}
         let (mut all, mut start) = (self.folder.clone(), 0);

@@ -10,6 +10,7 @@ use dfs_client::v1::FileInfo;
 use dfs_client::v1::list_entry::Kind;
 use dfs_client::{Client, DfsError, ErrorCode, Listing, ReadRange, ReadStream};
 use dfs_types::limits::{GATEWAY_FREE_BYTES, MIB};
+use dfs_types::{Clock as _, SystemClock};
 use futures::{StreamExt as _, stream};
 use http::header::{ACCEPT_RANGES, CONTENT_DISPOSITION, CONTENT_TYPE};
 use http::{HeaderValue, Method};
@@ -18,6 +19,7 @@ use tokio::sync::mpsc;
 use super::archive::Archive;
 use super::listed::Listed;
 use super::names::Names;
+use super::omissions::Omissions;
 use super::pages::ErrorPage;
 use super::visitor::Visitor;
 use crate::s3::list::key_of;
@@ -184,7 +186,7 @@ impl Folder {
 
     async fn write(&self, most: u64, out: &mpsc::Sender<Bytes>) -> Result<(), DfsError> {
         let (mut walk, mut names, mut archive) = (self.walk(), Names::of(&self.name), Archive::default());
-        let mut last_read = None;
+        let (mut last_read, mut omissions) = (None, Omissions::default());
         while let Some(members) = walk.next().await? {
             for member in members {
                 let name = member.name(&mut names);
@@ -212,9 +214,18 @@ impl Folder {
                         if [ErrorCode::NotFound, ErrorCode::PermissionDenied].contains(&error.code) =>
                     {
                         self.require_access(last_read.as_deref()).await?;
+                        omissions.add(&member.path);
                     }
                     Err(error) => return Err(error),
                 }
+            }
+        }
+        if let Some(text) = omissions.text() {
+            let now = i64::try_from(SystemClock::new().unix_millis() / 1000).unwrap_or_default();
+            let (mut entry, head) = archive.begin(names.of_omissions(), text.len() as u64, now, 0o644);
+            let blocks = entry.blocks(text.into());
+            for bytes in [head].into_iter().chain(blocks).chain(archive.end(entry)) {
+                written::send(out, bytes).await?;
             }
         }
         let mut list = archive.finish();
