@@ -92,8 +92,7 @@ impl State {
             views.push(view);
         }
         let counters = query::counters(rows)?;
-        // A cluster without chunks keeps orphans, because it may be waiting for a restore.
-        for node in self.nodes.iter().filter(|_| counters.chunks > 0) {
+        for node in &self.nodes {
             for piece in node.disk.keys().map(|key| catalog::piece(*key)) {
                 let is_it = |(key, copy): (ChunkKey, &CopyView)| {
                     key == piece.key && copy.holder.incarnation == node.incarnation

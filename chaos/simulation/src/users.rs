@@ -23,7 +23,7 @@ use crate::profile::FLOOR_LAG_MS;
 use crate::world::{State, World, unavailable};
 
 pub const BUCKETS: usize = 2;
-/// A cluster without any chunk keeps its orphans, so users leave some files.
+/// Users leave some files, so that faults have something to lose.
 const LEAST_FILES: usize = 3;
 
 #[derive(Clone)]

@@ -55,6 +55,9 @@ pub struct ClusterStatus {
     pub trash_chunks: u64,
     /// Of one copy of each chunk in the trash.
     pub trash_bytes: u64,
+    /// An estimate of the bytes on all disks that no file or upload refers to yet. They belong to puts under way, or to puts whose
+    /// client has died. Garbage collection frees the latter after a day.
+    pub unlisted_bytes: u64,
     /// Plaintext bytes of the older versions and deleted files that buckets keep for a while. Null if they are not counted.
     pub kept_bytes: Option<u64>,
     /// What new chunks may take on the nodes that are up. Null if no node has a current figure.
@@ -214,6 +217,7 @@ impl ClusterStatus {
             chunks_in_trash: status.trash_chunks,
             trash_chunks: status.trash_chunks,
             trash_bytes: status.trash_bytes,
+            unlisted_bytes: status.unlisted_bytes,
             kept_bytes: status.kept_bytes,
             free_bytes: free_bytes(status),
             default_redundancy: status.default_redundancy.map(|policy| DefaultRedundancy {

@@ -2,7 +2,7 @@
 
 use cluster_health::{HealthFacts, RepairActivity};
 use dfs_proto::v1;
-use dfs_types::limits::MAX_DEFICITS_LOOKED_AT;
+use dfs_types::limits::{CHUNK_BYTES_FIRST, MAX_DEFICITS_LOOKED_AT, MAX_SEALED_BYTES, MIB};
 use dfs_types::{DfsError, NodeId};
 use metadata_core::kv::KvRead;
 use metadata_core::query::{self, NodeView};
@@ -41,6 +41,7 @@ impl ReplicaManager {
             trash_chunks: counters.trash_chunks,
             pending_purges: counters.pending_purges,
             trash_bytes: counters.trash_bytes,
+            unlisted_bytes: nodes.iter().map(|found| self.unlisted_bytes(found)).fold(0, u64::saturating_add),
             kept_bytes: query::kept_bytes(kv)?,
             highest_min_ack: Some(query::highest_min_ack(kv, nodes.len())?),
             fault_tolerance: self.fault_tolerance(kv)?,
@@ -58,6 +59,19 @@ impl ReplicaManager {
             recovery: recovery.map(|open| self.recovery_info(&open)),
             paused_workers: query::paused_workers(kv)?,
             ..Default::default()
+        })
+    }
+
+    /// An estimate from the node's last heartbeat. Its used bytes include what the store has preallocated, so that part counts only
+    /// as far as its unlisted chunks would fill it at the usual size.
+    fn unlisted_bytes(&self, found: &NodeView) -> u64 {
+        const PREALLOCATED: u64 = 64 * MIB;
+        let life = NodeId::new(found.row.node_id.as_str()).ok().and_then(|node| self.registry.life(&node));
+        life.filter(|life| life.heard.is_some() && !life.index_rebuilding).map_or(0, |life| {
+            let chunks = life.chunks.saturating_sub(found.incarnation.chunks);
+            let most = life.used.saturating_sub(life.reclaimable).saturating_sub(found.incarnation.bytes);
+            let least = most.saturating_sub(PREALLOCATED).min(chunks.saturating_mul(MAX_SEALED_BYTES));
+            chunks.saturating_mul(CHUNK_BYTES_FIRST).clamp(least, most)
         })
     }
 

@@ -46,6 +46,7 @@ fn text(status: &v1::ClusterStatusResponse, report: &v1::HealthReport) -> String
     let rest = [
         ("kept", kept(status)),
         ("trash", trash(status)),
+        ("unlisted", unlisted(status)),
         ("uploads", format!("{} open", status.uploads)),
         ("public", public_access(status.strangers_forbidden).to_owned()),
     ];
@@ -192,6 +193,16 @@ fn trash(status: &v1::ClusterStatusResponse) -> String {
     match status.pending_purges {
         0 => trash,
         copies => format!("{trash}; chunk servers are deleting {copies} copies"),
+    }
+}
+
+fn unlisted(status: &v1::ClusterStatusResponse) -> String {
+    match status.unlisted_bytes {
+        0 => "nothing".to_owned(),
+        bytes => format!(
+            "about {} of puts that run or were killed; garbage collection frees the latter after a day",
+            format::size(bytes)
+        ),
     }
 }
 

@@ -22,8 +22,8 @@
 //! that a node has lost are struck off in one walk, however many they are.
 //!
 //! While a recovery is open (metadata-server/core/src/ops/begin_recovery.rs) there are no orphans; they are only counted.
-//! There are none either in a cluster that never stored anything, because its nodes may be waiting for the restore of a
-//! backup.
+//! There are none either in a cluster without a bucket and without a chunk, because its nodes may be waiting for the
+//! restore of a backup.
 //!
 //! A walk also makes a round of challenges if one is due ([`super::challenge_round`]).
 //!

@@ -254,8 +254,8 @@ fn may_be_shards(view: &View, orphans: &[ChunkKey]) -> Result<Vec<ChunkKey>, Dfs
     Ok(suspects)
 }
 
-/// While a recovery is open or the node is ahead, orphans are counted and left out. A cluster that never stored anything has none
-/// either.
+/// While a recovery is open or the node is ahead, orphans are counted and left out. A cluster without a bucket and
+/// without a chunk has none either (`registration.rs::founding_to_note`).
 fn hold_back_orphans(
     view: &View,
     answer: &v1::InventoryResponse,
@@ -264,7 +264,8 @@ fn hold_back_orphans(
 ) -> Result<Option<Unclaimed>, DfsError> {
     let (is_open, orphans) = (query::open_recovery(view)?.is_some(), &mut compared.orphans);
     if !is_open && !is_ahead {
-        if query::counters(view)?.chunks == 0 {
+        let counters = query::counters(view)?;
+        if counters.buckets == 0 && counters.chunks == 0 {
             orphans.clear();
         }
         return Ok(None);
