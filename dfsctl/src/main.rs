@@ -255,6 +255,9 @@ fn main() -> ExitCode {
         }
     };
     let result = runtime.block_on(work.instrument(span));
+    if result.is_err() {
+        runtime.block_on(dfs_client::finish_aborts());
+    }
     context.keep_known_servers();
     // Tasks remove half-written files in this time. One that waits for a dead server is given up.
     runtime.shutdown_timeout(LAST_WORK);
