@@ -150,8 +150,15 @@ fn an_editor(shell: &Shell) -> Result<()> {
     shell.text("bucket create team --keep 1d")?;
     shell.text("user add ann --key-file ann.key")?;
     shell.write("ann.toml", shell.0.config_of_user(&shell.path("ann.key"))?)?;
+    put(shell, "team/shared/early/a", "early")?;
+    let before_grant = shell.moment()?;
     put(shell, "team/shared/secret", "secret")?;
     shell.text("share grant dfs://team/shared/ ann --edit")?;
+    // Her change feed begins with her grant, so she cannot know whether this clone is complete.
+    let early =
+        format!("--config ann.toml cp -r --as-of {before_grant} dfs://team/shared/early dfs://team/shared/x");
+    shell.fails(&early, 1, "--allow-gaps")?;
+    shell.text(&format!("{early} --allow-gaps"))?;
     put(shell, "team/shared/d/plan", "good")?;
     shell.text("mv dfs://team/shared/secret dfs://team/shared/d/secret")?;
     let moment = shell.moment()?;

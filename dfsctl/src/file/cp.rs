@@ -51,6 +51,9 @@ pub(crate) struct CpArgs {
     /// Copy the files as they were then: an age such as 2h, a date such as 2026-12-26, or RFC 3339
     #[arg(long, value_name = "MOMENT", value_parser = Moment::parse_with_unit, conflicts_with = "version")]
     as_of: Option<Moment>,
+    /// With --as-of: copy even if the change feed does not reach back so far, so that files may be missing or misnamed
+    #[arg(long, requires = "as_of")]
+    allow_gaps: bool,
     /// Copy an earlier version even if others gain access
     #[arg(long)]
     allow_shared: bool,
@@ -65,7 +68,7 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
         let into = !args.no_target_directory && is_directory(&client, &to).await?;
         let base = if into { to.join(from.name()) } else { to };
         let files = match as_of {
-            Some(unix_ms) => files_then(&client, &from, Extent::Tree, unix_ms, context).await?,
+            Some(unix_ms) => files_then(&client, &from, Extent::Tree, unix_ms, args.allow_gaps).await?,
             None => files_now(&client, &from).await?,
         };
         if files.is_empty() && from.is_directory() {
@@ -100,7 +103,7 @@ pub(crate) async fn run(args: CpArgs, context: &Context) -> Result<(), CliError>
     let Some(unix_ms) = as_of else {
         return copy(&client, &from, &to, args.version, condition, args.allow_shared, context).await;
     };
-    let mut found = files_then(&client, &from, Extent::File, unix_ms, context).await?;
+    let mut found = files_then(&client, &from, Extent::File, unix_ms, args.allow_gaps).await?;
     let Some(file) = found.versions.pop() else {
         let nothing = || nothing_then(&from, unix_ms, args.recursive);
         return Err(found.failed.pop().map_or_else(nothing, Failure::into_error));
@@ -147,15 +150,16 @@ async fn files_then(
     from: &Address,
     extent: Extent,
     unix_ms: u64,
-    context: &Context,
+    allows_gaps: bool,
 ) -> Result<SourceFiles, CliError> {
     let point = RestorePoint { as_of_unix_ms: Some(unix_ms), deleted_since_unix_ms: 0 };
     let files = SourceFiles::at(client, from, extent, point).await?;
-    if files.is_partial {
-        context.output.warning(
-            "the change feed does not reach back to that time: files that were renamed since count under their new names, and \
-             those that were moved away, purged or not kept are missing without being named",
-        );
+    if files.is_partial && !files.versions.is_empty() && !allows_gaps {
+        let message =
+            "the change feed does not reach back to that time, so renames and purges since then are unknown";
+        return Err(CliError::failed(message).with_hint(
+            "--allow-gaps copies what is known: renamed files under their new names, and none that was moved away or purged",
+        ));
     }
     Ok(files)
 }
