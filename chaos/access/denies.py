@@ -296,6 +296,8 @@ def slips_are_refused():
         deny("GetObject", f"{name}/*", Condition={"Bool": {"aws:SecureTransport": "flase"}}),
         deny("GetObject", f"{name}/*", Condition={"StringLike": {"s3:prefix": "hr/*"}}),
         deny("ListBucket", name, Condition={"StringEquals": {"s3:prefix": "hr/*"}}),
+        deny("ListBucket", name, Condition={"StringLike": {"s3:prefix": f"{name}/hr/*"}}),
+        deny("GetObject ListBucket", name, "other", "other/*"),
     ]
     faults = []
     for kind in KINDS:
@@ -315,6 +317,54 @@ def bool_is_read_in_any_case():
         credentials = bucket.restrict(kind, deny("GetObject", f"{bucket.name}/*", Condition=condition))
         if bucket.is_denied(credentials, "GET /B/a") != (value != "False"):
             faults.append(f"{kind}: {value}")
+        bucket.release(kind)
+    return faults
+
+
+def a_deny_binds_as_it_is_meant():
+    bucket, faults = Bucket(), []
+    name, objects = bucket.name, f"{bucket.name}/*"
+    for key in ("hr/pay", "hr-public/a"):
+        bucket.put(key)
+
+    def only_if(operator, fact, value):
+        return deny("GetObject", objects, Condition={operator: {fact: value}})
+
+    for kind, (statement, closed, still_open) in itertools.product(
+        KINDS,
+        [
+            (deny("GetObject", f"{name}/hr"), "hr/pay", "hr-public/a"),
+            (deny("GetObjectVersion", objects), "a", None),
+            (deny("GetObjectVersion*", objects), "a?versionId=OLD", "a"),
+            (only_if("StringEquals", "aws:username", bucket.user.title()), "a", None),
+            (only_if("StringEquals", "aws:userid", bucket.user), "a", None),
+            (only_if("StringEquals", "aws:username", "another"), None, "a"),
+            (only_if("IpAddress", "aws:SourceIp", "::ffff:127.0.0.0/104"), "a", None),
+            (only_if("IpAddress", "aws:SourceIp", "::ffff:10.0.0.1"), None, "a"),
+        ],
+    ):
+        credentials = bucket.restrict(kind, statement)
+        for key, expected in [(closed, True), (still_open, False)]:
+            if key and (not credentials or bucket.is_denied(credentials, f"GET /B/{key}") != expected):
+                faults.append(f"{kind}: {key} under {statement}")
+        if kind in KINDS[:2] and closed == "hr/pay" and not bucket.dfsctl(f"cat dfs://{name}/hr/pay").returncode:
+            faults.append(f"{kind}: dfsctl reads hr/pay")
+        bucket.release(kind)
+    return faults
+
+
+def a_denied_lock_is_not_shown():
+    bucket, faults = Bucket(), []
+    headers = {"GetObjectRetention": "x-amz-object-lock-mode", "GetObjectLegalHold": "x-amz-object-lock-legal-hold"}
+    bucket.s3.put_object_legal_hold(Bucket=bucket.name, Key="held", LegalHold={"Status": "ON"})
+    for kind, action in itertools.product(KINDS, headers):
+        credentials = bucket.restrict(kind, deny(action, f"{bucket.name}/*"))
+        for method in ("HEAD", "GET"):
+            response = bucket.send(credentials, f"{method} /B/held")
+            shown = {name for name, header in headers.items() if header in response.headers}
+            faults += [f"{kind}, {action}: {method} shows {shown}"] if shown != set(headers) - {action} else []
+        if kind in KINDS[:2] and "hidden by a policy" not in bucket.dfsctl(f"stat dfs://{bucket.name}/held").stdout:
+            faults.append(f"{kind}, {action}: dfsctl stat")
         bucket.release(kind)
     return faults
 
@@ -364,6 +414,8 @@ CASES = {
         sigv2_does_not_get_past_a_deny,
         slips_are_refused,
         bool_is_read_in_any_case,
+        a_deny_binds_as_it_is_meant,
+        a_denied_lock_is_not_shown,
         a_deny_on_all_objects_closes_the_bucket,
         a_deny_binds_dfsctl,
     ]

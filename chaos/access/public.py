@@ -208,6 +208,59 @@ def an_upload_link_into_a_shared_folder_needs_consent():
             rest("POST /upload_links", link | {"allow_shared": True})
 
 
+def sharing_a_folder_with_an_upload_link_needs_consent():
+    def policy(bucket, keys):
+        statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject"}
+        statement["Resource"] = f"arn:aws:s3:::{bucket}/{keys}"
+        Path("policy.json").write_text(json.dumps({"Statement": [statement]}))
+        return f"bucket policy {bucket} --set policy.json"
+
+    def with_upload_link():
+        bucket = new_bucket()
+        for key in ("in/sub/a", "out/a"):
+            s3().put_object(Bucket=bucket, Key=key, Body=b"x")
+        dfsctl(f"share --upload dfs://{bucket}/in/")
+        return bucket
+
+    for line in [
+        lambda name: f"share dfs://{name}/in/",
+        lambda name: f"share dfs://{name}/",
+        lambda name: f"bucket share {name} everyone --read",
+        lambda name: f"bucket share {name} authenticated --read",
+        lambda name: f"share grant dfs://{name}/in/ authenticated --read",
+        lambda name: f"bucket set {name} --publish unixfs-v1-2025",
+        lambda name: policy(name, "*.pdf"),
+    ]:
+        sharing = line(with_upload_link())
+        done = dfsctl(sharing, code=None)
+        assert done.returncode and "--allow-shared" in done.stderr, (sharing, done.stderr)
+        dfsctl(f"{sharing} --allow-shared")
+
+    bucket = with_upload_link()
+    dfsctl("user add colleague")
+    for harmless in ["dfs://{}/out/", "dfs://{}/in/sub/", "dfs://{}/a", "grant dfs://{}/in/ colleague --read"]:
+        dfsctl(f"share {harmless.format(bucket)}")
+    dfsctl(policy(bucket, "out/*"))
+    try:
+        set_policy(bucket, ("*", {}))
+    except ClientError as error:
+        assert "upload link" in str(error), error
+    assert not is_public(bucket)
+    for line, body in [
+        ("POST /links", {"path": f"/{bucket}/in/"}),
+        ("PUT /folders/grants", {"path": f"/{bucket}/in/", "with": "authenticated", "access": "read"}),
+        (f"PUT /buckets/{bucket}/permissions", {"with": "everyone", "access": "read"}),
+    ]:
+        assert rest(line, body, code=None).get("reason") == "upload_folder_shared", line
+        rest(line, body | {"allow_shared": True})
+    # It widens nothing any more.
+    dfsctl(f"share dfs://{bucket}/")
+
+    bucket = with_upload_link()
+    dfsctl("share rm", dfsctl_json(f"share ls dfs://{bucket}/in/")["links"][0]["link_id"])
+    dfsctl(f"bucket share {bucket} everyone --read")
+
+
 CASES = {
     case.__name__: case
     for case in [
@@ -217,6 +270,7 @@ CASES = {
         bucket_show_agrees_with_access,
         mc_anonymous_sees_shares_and_acls,
         an_upload_link_into_a_shared_folder_needs_consent,
+        sharing_a_folder_with_an_upload_link_needs_consent,
     ]
 }
 

@@ -129,6 +129,8 @@ fn the_wrong_terminal(a: &Machine, d: &Machine) -> Result<()> {
 fn a_schedule_ends(a: &Machine, name: &str) -> Result<()> {
     let remedy = format!("dfsctl cluster backup-schedule add DIR --name {name} --every 1d");
     a.refuses("dfsctl cluster check", &remedy)?;
+    let keys = a.run("dfsctl apikey ls")?;
+    ensure!(!keys.contains(&format!("backup schedule {name}")), "the schedule's key is valid: {keys}");
     a.run(&remedy.replace("DIR", &format!("/var/backups/{name}")))?;
     a.run(&format!("! dfsctl cluster check | grep {name}")).map(drop)
 }
