@@ -2,6 +2,7 @@
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Subcommand;
 use dfs_transfer::import::{
@@ -14,7 +15,7 @@ use tool_kit::address::Address;
 use zeroize::Zeroizing;
 
 use crate::s3_flags::S3Flags;
-use crate::{CliError, Context, Output, password};
+use crate::{CliError, Context, Output, password, text_file};
 
 const STAYS_OPEN: &str = "the import stays open: stop the writers of the source, then run `dfsctl import finish` with the same arguments";
 const FINISH_BUCKET: &str = "Finish the import? Compliance locks cannot be undone";
@@ -57,7 +58,10 @@ struct FinishArgs {
     /// With --all, also accept what the plan leaves out
     #[arg(long)]
     allow_incomplete: bool,
-    /// Take locks as earlier runs have read them, also where the source's listing would not show a change
+    /// Finish although MinIO may hide objects below the keys that the report names
+    #[arg(long)]
+    allow_hidden: bool,
+    /// Take tags, locks and ACLs as earlier runs have read them, also where the source's listing would not show a change
     #[arg(long, conflicts_with = "recheck")]
     no_recheck: bool,
     /// Move the files that a source without versioning has deleted to the trash, also if they are over half of the bucket
@@ -104,6 +108,10 @@ struct ImportFlags {
     /// The same for one key. Can be repeated
     #[arg(long, value_name = "KEY")]
     opaque_key: Vec<String>,
+    /// All keys that your applications have written, one on each line; with --all as BUCKET/KEY. Those that MinIO hides from
+    /// its listings are copied too
+    #[arg(long, value_name = "FILE")]
+    keys: Option<PathBuf>,
     /// Leave out versions that are archived, refused or damaged, and copy the newer ones. They cannot be added later
     #[arg(long)]
     skip_unreadable: bool,
@@ -122,8 +130,8 @@ struct ImportFlags {
 
 impl FinishArgs {
     fn finish_options(&self) -> FinishOptions {
-        let Self { allow_incomplete, no_recheck, force, allow_wider_rights, .. } = *self;
-        FinishOptions { allow_incomplete, no_recheck, force, allow_wider_rights }
+        let Self { allow_incomplete, allow_hidden, no_recheck, force, allow_wider_rights, .. } = *self;
+        FinishOptions { allow_incomplete, allow_hidden, no_recheck, force, allow_wider_rights }
     }
 }
 
@@ -152,8 +160,12 @@ impl ImportFlags {
         Ok((source.to_owned(), destination.bucket))
     }
 
-    fn options(&self, (source, bucket): (String, String), reopen: bool) -> ImportOptions {
-        ImportOptions {
+    fn options(&self, (source, bucket): (String, String), reopen: bool) -> Result<ImportOptions, CliError> {
+        let list = self.keys.as_deref().map(|file| text_file::read_not_blank(file, "keys")).transpose()?;
+        let keys = list.iter().flat_map(|list| list.lines()).filter(|key| !key.is_empty());
+        let known_paths = keys.map(|key| if self.all { key.to_owned() } else { format!("{source}/{key}") });
+        Ok(ImportOptions {
+            known_paths: Arc::new(known_paths.collect()),
             source,
             bucket,
             map: self.map.clone(),
@@ -167,7 +179,7 @@ impl ImportFlags {
             take_over: self.take_over,
             reopen,
             reach_other_buckets: self.reach_other_buckets,
-        }
+        })
     }
 
     async fn plan(self, reopen: bool, context: &Context) -> Result<ServerImport<'_>, CliError> {
@@ -183,12 +195,12 @@ impl ImportFlags {
         }
         let (s3, client) = (self.s3.open(context.output).await?, context.client().await?);
         context.set_interrupt_message("interrupted: the same command continues the import");
-        ServerImport::plan(s3, client, self.options(Default::default(), reopen), export, &context.output)
+        ServerImport::plan(s3, client, self.options(Default::default(), reopen)?, export, &context.output)
             .await
     }
 
     async fn connect(self, reopen: bool, context: &Context) -> Result<Importer<'_>, CliError> {
-        let options = self.options(self.buckets()?, reopen);
+        let options = self.options(self.buckets()?, reopen)?;
         let (s3, client) = (self.s3.open(context.output).await?, context.client().await?);
         context.set_interrupt_message("interrupted: the same command continues the import");
         Importer::connect(s3, client, options, &context.output).await

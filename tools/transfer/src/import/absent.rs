@@ -12,7 +12,7 @@ use tool_kit::CliError;
 use super::Importer;
 use super::page::{NULL_ID, SourceVersion};
 use super::report::{ImportReport, KeyState};
-use crate::s3_remote::S3Call;
+use crate::s3_remote::{S3Call, S3Error};
 
 /// Why the source's listing lacks a key whose current version here is an imported one.
 pub(super) enum Absence {
@@ -34,33 +34,50 @@ impl Importer<'_> {
         if source.has_versions() && !source.is_minio {
             return Ok(Absence::Unknown);
         }
-        let call = S3Call { method: Method::HEAD, key, ..source.call(None, &[]) };
-        let response = match source.s3.stored_object(&call, head.size).await {
-            Ok(response) => response,
+        let current = match self.current_version(key, head.size).await {
+            Ok(current) => current,
             Err(error) if error.retryable => return Err(error.into()),
             Err(error) if error.is_not_found() && !source.has_versions() => return Ok(Absence::Deleted),
             Err(_) => return Ok(Absence::Unknown),
         };
-        let current = (|| {
-            Some(SourceVersion {
-                key: key.to_owned(),
-                id: response.header("x-amz-version-id").unwrap_or(NULL_ID).to_owned(),
-                unix_ms: dates::read_http(response.header("last-modified")?)?,
-                size: response.header("content-length")?.parse().ok()?,
-                etag: response.header("etag").and_then(etag::read),
-                latest: true,
-                ..Default::default()
-            })
-        })();
         let Some(mut current) = current.filter(|_| source.is_minio) else { return Ok(Absence::Unknown) };
+        if !self.is_below_object(key).await? {
+            return Ok(Absence::Unknown);
+        }
+        // The header has whole seconds, and a version cannot be older than the one that it follows.
+        current.unix_ms = current.unix_ms.max(head.last_modified_ms());
+        Ok(Absence::Hidden(current))
+    }
+
+    /// Whether the source has an object with the name of one of this key's folders.
+    pub(super) async fn is_below_object(&self, key: &str) -> Result<bool, CliError> {
         for (slash, _) in key.match_indices('/').filter(|(slash, _)| (1..key.len() - 1).contains(slash)) {
-            if source.has_key(source.main_listing(), &key[..slash]).await? {
-                // The header has whole seconds, and a version cannot be older than the one that it follows.
-                current.unix_ms = current.unix_ms.max(head.last_modified_ms());
-                return Ok(Absence::Hidden(current));
+            if self.source.has_key(self.source.main_listing(), &key[..slash]).await? {
+                return Ok(true);
             }
         }
-        Ok(Absence::Unknown)
+        Ok(false)
+    }
+
+    /// By HeadObject. None: the response lacks a time or a length.
+    pub(super) async fn current_version(
+        &self,
+        key: &str,
+        size: u64,
+    ) -> Result<Option<SourceVersion>, S3Error> {
+        let call = S3Call { method: Method::HEAD, key, ..self.source.call(None, &[]) };
+        let response = self.source.s3.stored_object(&call, size).await?;
+        let unix_ms = response.header("last-modified").and_then(dates::read_http);
+        let size = response.header("content-length").and_then(|text| text.parse().ok());
+        Ok(unix_ms.zip(size).map(|(unix_ms, size)| SourceVersion {
+            key: key.to_owned(),
+            id: response.header("x-amz-version-id").unwrap_or(NULL_ID).to_owned(),
+            unix_ms,
+            size,
+            etag: response.header("etag").and_then(etag::read),
+            latest: true,
+            ..Default::default()
+        }))
     }
 
     /// Fails the bucket, and names the files, if they must stay.

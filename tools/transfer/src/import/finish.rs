@@ -13,14 +13,13 @@ use super::pending::PendingChanges;
 use super::remarks::{Remark, Remarks};
 use super::report::{ImportReport, KeyState};
 
-pub(super) const MINIO_HIDES: &str = "MinIO lists nothing below a/ while an object a has a version or a delete marker, so no import can \
-    find those objects. If your keys can overlap in this way, compare the map of version ids with your own list of keys";
-
 #[derive(Clone, Copy, Default)]
 pub struct FinishOptions {
     /// Give up what fails.
     pub allow_incomplete: bool,
-    /// Take locks as earlier runs have read them, even if the source's listing would not show a change.
+    /// Go on although the source may hide objects.
+    pub allow_hidden: bool,
+    /// Take tags, locks and ACLs as earlier runs have read them, even if the source's listing would not show a change.
     pub no_recheck: bool,
     /// Move what the source has deleted to the trash, also if that is over half of the files.
     pub force: bool,
@@ -94,11 +93,11 @@ impl Importer<'_> {
         pending.locks.borrow_mut().default_retention = rule.and_then(describe);
         let mut survey = self.survey(&bucket, &map, rule.is_some()).await?;
         survey.pending = Some(pending);
-        survey.rereads_locks = !options.no_recheck;
-        if survey.has_locks && survey.rereads_locks && !self.source.is_minio && !self.options.recheck {
+        survey.rereads_unlisted = !options.no_recheck;
+        if survey.rereads_unlisted && !self.source.is_minio && !self.options.recheck {
             self.reporter.note(
-                "this source's listing does not show locks, so those of every version are read. If none has changed since \
-                 an earlier run read it, --no-recheck is faster",
+                "this source's listing shows neither tags nor locks, so those of every version are read. If none has changed \
+                 since an earlier run read it, --no-recheck is faster",
             );
         }
         // Returns how many changes the summary has.
@@ -112,9 +111,13 @@ impl Importer<'_> {
             Some(pending.count())
         };
 
-        let mut report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        let report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        let mut report = self.copy_known_keys(&survey, report).await?;
         let has_failed_keys = self.check_listing(&mut report).await;
         self.plan_deletions(&bucket, options.force, &mut report);
+        if !options.allow_hidden {
+            self.require_accounting(&mut report);
+        }
         // With `--all`, the plan has named these.
         for Remark { what, why } in remarks.left_out.iter().filter(|_| settings.is_none()) {
             report.fail(self.path(""), KeyState::Failed, CliError::failed(format!("{what}: {why}")));
@@ -136,21 +139,10 @@ impl Importer<'_> {
         if settings.is_none() {
             self.warn_of_settings_left().await;
         }
-        if self.source.is_minio && settings.is_none() {
-            self.reporter.warning(MINIO_HIDES);
-        }
-        if report.not_rechecked > 0 {
-            if access.as_ref().is_some_and(BucketAccess::depends_on_tags) {
-                let message = "the import stays open, because the source's policy hides objects by their tags, and those may have \
-                               changed since an earlier run read them";
-                return Err(CliError::failed(message).with_hint("add --recheck, which reads all tags again"));
-            }
-            let what = if survey.has_locks && options.no_recheck { "tags and locks" } else { "tags" };
-            self.reporter.warning(&format!(
-                "the {what} of {} versions are as an earlier run read them, and this source's listing may not show a \
-                 change: if applications change them, pass --recheck",
-                report.not_rechecked
-            ));
+        if report.not_rechecked > 0 && access.as_ref().is_some_and(BucketAccess::depends_on_tags) {
+            let message = "the import stays open, because the source's policy hides objects by their tags, and those may have \
+                           changed since an earlier run read them";
+            return Err(CliError::failed(message).with_hint("finish without --no-recheck"));
         }
         confirm(&report).await?;
         if has_failed_keys {

@@ -11,6 +11,7 @@ use tool_kit::CliError;
 
 use super::Importer;
 use super::absent::{Absence, DeletedFile};
+use super::hiding::may_hide;
 use super::page::SourceVersion;
 use super::pass::{Histories, PassMode, is_fatal};
 use super::plan::{KeyPlan, PLACEHOLDER_ID, plan};
@@ -50,6 +51,9 @@ impl Importer<'_> {
             None => Absence::Unknown,
         };
         report.borrow_mut().files_here += u64::from(imported.is_some() && !salvages);
+        if self.source.is_minio && !salvages && source.last().is_some_and(may_hide) {
+            report.borrow_mut().may_hide.push(path.clone());
+        }
         let mut source = source.as_slice();
         match (&absence, imported, mode) {
             (Absence::Hidden(current), Some(head), _) => {

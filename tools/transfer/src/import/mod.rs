@@ -3,7 +3,7 @@
 //!
 //! `page`, `listing` and `target` read the listings. `pass` joins them, `plan` compares the histories of one key, and `history`
 //! acts on that. `transfer` copies a version, and verifies it with `parts` and `digests`. `survey` reads tags, locks and ACLs.
-//! `finish` runs `cross_check`, asks the operator, and applies `absent`, `access` and `pending`. `all` does this for each
+//! `finish` runs `cross_check` and `hiding`, asks the operator, and applies `absent`, `access` and `pending`. `all` does this for each
 //! bucket of a server, with its settings and with the users that `iam` maps.
 
 mod absent;
@@ -12,6 +12,7 @@ mod all;
 mod cross_check;
 mod digests;
 mod finish;
+mod hiding;
 mod history;
 mod iam;
 mod listing;
@@ -29,7 +30,9 @@ mod target;
 mod transfer;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use dfs_client::v1::{self, Versioning};
 use dfs_client::{BucketOptions, Client, DfsError, ErrorCode, Memory, Progress};
@@ -61,6 +64,8 @@ pub struct ImportOptions {
     pub opaque_etags: bool,
     /// The same for single keys.
     pub opaque_keys: Vec<String>,
+    /// `BUCKET/KEY` of the objects that the operator expects at the source, which may list only some of them.
+    pub known_paths: Arc<BTreeSet<String>>,
     /// Go on without versions that cannot be read.
     pub skip_unreadable: bool,
     /// Read the tags, locks and ACLs of all versions, and not only of new and changed ones.
@@ -112,7 +117,8 @@ impl<'r> Importer<'r> {
         // If the source's key may not read this, `finish` says so.
         let has_locks = self.source.object_lock().await.is_ok_and(|rule| rule.is_some());
         let survey = self.survey(&bucket, &map, has_locks).await?;
-        let mut report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        let report = self.pass(PassMode::Copy(&survey), self.report()).await?;
+        let mut report = self.copy_known_keys(&survey, report).await?;
         report.map = Some(self.write_map(map).await?);
         Ok(report)
     }
@@ -131,7 +137,7 @@ impl<'r> Importer<'r> {
         let settled_unix_ms = bucket.import.as_ref().map_or(0, |import| import.finished_unix_ms);
         Ok(VersionSurvey {
             has_locks,
-            rereads_locks: false,
+            rereads_unlisted: false,
             cache,
             pending: None,
             settled_unix_ms,

@@ -34,6 +34,8 @@ pub struct ImportReport {
     pub deleted_at_source: BoundedList<ReportedVersion>,
     /// Objects that the source has and no longer lists, with the version that they had here.
     pub unlisted: BoundedList<ReportedVersion>,
+    /// Paths below which the source may have objects that it does not list.
+    pub may_hide: BoundedList<String>,
     pub read_twice: BoundedList<ReportedVersion>,
     /// Versions that are left out, while newer ones are here.
     pub skipped: BoundedList<MissingVersion>,
@@ -114,6 +116,10 @@ impl<T> BoundedList<T> {
         }
     }
 
+    pub(super) fn first(&self) -> Option<&T> {
+        self.items.first()
+    }
+
     fn section(&self, title: &str, line: impl Fn(&T) -> String) -> String {
         if self.count == 0 {
             return String::new();
@@ -180,6 +186,10 @@ impl ImportReport {
         self.unlisted.push(ReportedVersion { path: path.to_owned(), version, source_version_id: None });
     }
 
+    pub(super) fn first_unlisted(&self) -> Option<String> {
+        self.unlisted.first().map(|item| item.path.clone())
+    }
+
     pub(super) fn would_copy(&mut self, path: &str, version: &SourceVersion) {
         self.count(version);
         if version.archived {
@@ -241,6 +251,10 @@ impl ImportReport {
             "hidden at the source by an object with the name of their folder, so others beside them may be missing here",
             |item| format!("dfs:/{}", item.path),
         );
+        text +=
+            &self.may_hide.section("may hide objects, if an application also uses them as folders", |path| {
+                format!("dfs:/{path}")
+            });
         text +=
             &self.failed.section("keys that failed", |item| format!("dfs:/{}: {}", item.path, item.message));
         let absent = |item: &MissingVersion| {

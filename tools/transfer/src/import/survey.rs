@@ -13,8 +13,8 @@ use super::survey_cache::{SurveyCache, SurveyEntry};
 
 pub(super) struct VersionSurvey {
     pub has_locks: bool,
-    /// Locks come from the cache only if the listing would show a change. A missed one would leave its version open to deletion.
-    pub rereads_locks: bool,
+    /// The cache counts only if the listing would show a change. A missed lock would leave its version open to deletion.
+    pub rereads_unlisted: bool,
     pub cache: SurveyCache,
     /// Only in `finish`.
     pub pending: Option<PendingChanges>,
@@ -36,11 +36,11 @@ impl VersionSurvey {
         let Importer { client, source, options, .. } = importer;
         let path = importer.path(&version.key);
         let cached = self.cache.get(version, number);
-        let trusted = cached.filter(|_| !options.recheck);
+        let is_in_doubt = self.rereads_unlisted && version.attributes.is_none();
+        let trusted = cached.filter(|_| !options.recheck && !is_in_doubt);
         let mut entry: SurveyEntry = trusted.unwrap_or_default();
         // Locks first: they count even if the tags cannot be read.
-        let is_in_doubt = self.rereads_locks && version.attributes.is_none();
-        if self.has_locks && (entry.lock.is_none() || is_in_doubt) {
+        if self.has_locks && entry.lock.is_none() {
             entry.lock = Some(source.lock(version).await?);
         }
         if let (Some(pending), Some(lock)) = (&self.pending, entry.lock) {

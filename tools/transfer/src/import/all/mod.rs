@@ -16,7 +16,6 @@ use dfs_client::{Client, DfsError, ErrorCode, v1};
 use tool_kit::batch::Failure;
 use tool_kit::{CliError, Reporter};
 
-use super::finish::MINIO_HIDES;
 use super::iam::{IamExport, IamPlan, Origin};
 use super::remarks::Remarks;
 use super::{FinishOptions, ImportOptions, ImportReport, Importer};
@@ -94,9 +93,6 @@ impl<'r> ServerImport<'r> {
                 Err(error) if s3.is_down() => return Err(error),
                 Err(error) => refused.push((source, error)),
             }
-        }
-        if buckets.iter().any(|bucket| bucket.importer.source.is_minio && bucket.is_pending()) {
-            remarks.note("objects".to_owned(), MINIO_HIDES);
         }
         let mut iam = None;
         if let Some(export) = export {
