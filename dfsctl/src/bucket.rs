@@ -8,7 +8,6 @@ use admin_json::{Dialect, lock_rule_text};
 use clap::{Subcommand, ValueEnum};
 use dfs_client::v1::preview_change_request::Change;
 use dfs_client::{BucketOptions, Client, Policy, v1};
-use dfs_types::input::is_bare_number;
 use dfsctl_kit::countdown::Countdown;
 use dfsctl_kit::erasure_choice::ErasureChoice;
 use dfsctl_kit::held_revocation;
@@ -48,8 +47,9 @@ enum BucketCommand {
         /// nobody into the bucket: `dfsctl bucket share` does that
         #[arg(long, value_enum, default_value_t = Realm::Private)]
         realm: Realm,
-        #[command(flatten)]
-        countdown: Countdown,
+        /// Accepted as by `bucket set`. This command never waits
+        #[arg(long = "yes", short = 'y')]
+        _yes: bool,
     },
     /// List buckets
     Ls {
@@ -171,8 +171,8 @@ struct Settings {
     #[arg(long, value_name = "zstd|none", value_parser = parse_compression)]
     compression: Option<v1::Compression>,
     /// How long deleted and overwritten files stay in the trash, from which `dfsctl restore` brings them back: 24h, 7d, 0
-    #[arg(long, alias = "keep", value_name = "DURATION", value_parser = TrashRetention::parse)]
-    trash_retention: Option<TrashRetention>,
+    #[arg(long, alias = "keep", value_name = "DURATION", value_parser = format::parse_duration_ms)]
+    trash_retention: Option<u64>,
     /// `on` keeps every version of a file until somebody deletes it by its number. `suspended` keeps the versions that are
     /// there, and adds none. A bucket with files cannot go back to `off`
     #[arg(long, value_enum)]
@@ -182,33 +182,6 @@ struct Settings {
     /// can lift that. A write that brings a lock of its own gets that one. This option turns versioning on, and cannot be undone
     #[arg(long, value_name = "on|MODE=TIME", value_parser = lock::parse_rule, conflicts_with = "versioning")]
     lock: Option<v1::ObjectLock>,
-}
-
-#[derive(Clone, Copy, Debug)]
-struct TrashRetention {
-    ms: u64,
-    doubt: Option<Doubt>,
-}
-
-/// Why the writer of a duration may mean a much longer one.
-#[derive(Clone, Copy, Debug)]
-enum Doubt {
-    /// It counts seconds, not days or versions.
-    NoUnit,
-    /// It counts minutes, not months.
-    LoneM,
-}
-
-impl TrashRetention {
-    fn parse(text: &str) -> Result<Self, String> {
-        let ms = format::parse_duration_ms(text)?;
-        let doubt = if ms > 0 && is_bare_number(text.trim()) {
-            Some(Doubt::NoUnit)
-        } else {
-            flag_values::minutes_warning(text).map(|_| Doubt::LoneM)
-        };
-        Ok(Self { ms, doubt })
-    }
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -261,7 +234,7 @@ impl Settings {
             policy: self.copies.or(self.min_ack.map(|_| 0)).map(|target| Policy { target, min_ack }),
             erasure,
             compression: self.compression,
-            keep_ms: self.trash_retention.map(|retention| retention.ms),
+            keep_ms: self.trash_retention,
             versioning: match self.versioning {
                 None if self.lock.is_some() => v1::Versioning::On,
                 None => v1::Versioning::Unspecified,
@@ -272,19 +245,6 @@ impl Settings {
             object_lock: self.lock,
             ..Default::default()
         })
-    }
-
-    /// If the trash retention may be meant otherwise: how it was read, and on a second line how to write what may be meant.
-    fn doubtful_retention(&self) -> Option<String> {
-        let retention = self.trash_retention?;
-        let advice = match retention.doubt? {
-            Doubt::NoUnit => format!(
-                "For days, write --trash-retention {}d. For a number of versions, use `dfsctl bucket lifecycle --keep-versions`.",
-                retention.ms / 1000
-            ),
-            Doubt::LoneM => "`m` means minutes. Write `months` for months, or `min` for minutes.".to_owned(),
-        };
-        Some(format!("{}.\n{advice}", format::exact_duration(retention.ms)))
     }
 
     /// What of this change cannot be taken back. A caller who may not look at the bucket gets the cluster's refusal later.
@@ -305,18 +265,13 @@ impl Settings {
 pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliError> {
     let client = context.client().await?;
     match args.command {
-        BucketCommand::Create { name, settings, realm, countdown } => {
+        BucketCommand::Create { name, settings, realm, .. } => {
             let realm = match realm {
                 Realm::Private => v1::RealmKind::Private,
                 Realm::Shared => v1::RealmKind::Shared,
                 Realm::None => v1::RealmKind::None,
             };
             let options = settings.options(None, &client, context).await?;
-            if let Some(time) = settings.doubtful_retention() {
-                let plan =
-                    format!("The new bucket {name} will keep deleted and overwritten files for {time}");
-                countdown.announce_reversible(context, &plan).await?;
-            }
             let bucket = client.create_bucket(&name, BucketOptions { realm, ..options }).await?;
             settings.note_too_few_nodes(&client, &bucket, context).await;
             bucket_conversion::warn(bucket.estimate.as_ref(), context);
@@ -351,13 +306,8 @@ pub(crate) async fn run(args: BucketArgs, context: &Context) -> Result<(), CliEr
                     context,
                 );
             }
-            let purge =
-                |time| format!("This will purge deleted and overwritten files of {name} after {time}");
-            let plans =
-                [settings.irreversible_plan(&name, &client).await, settings.doubtful_retention().map(purge)];
-            let plans: Vec<String> = plans.into_iter().flatten().collect();
-            if !plans.is_empty() {
-                countdown.announce(context, &plans.join("\n")).await?;
+            if let Some(plan) = settings.irreversible_plan(&name, &client).await {
+                countdown.announce(context, &plan).await?;
             }
             let stops_rising = settings.copies.is_some_and(|copies| copies < Policy::resolved(None).target)
                 && client.bucket(&name).await.is_ok_and(|before| is_rising(&before));

@@ -33,7 +33,7 @@ Examples:
   dfsctl restore -r --as-of 2h dfs://docs/                   also overwritten files, as they were two hours ago
 
 A bucket has older versions for its trash retention (`dfsctl bucket set --trash-retention`), or with versioning until
-they are deleted. What a restore replaces stays as an older version. Times without a zone are UTC. Renames are not undone.
+they are deleted. What a restore replaces stays as an older version. A date or time needs a zone, such as UTC or +01:00. Renames are not undone.
 A file whose version of that time is gone, or may be, is named and left alone, and the exit code is not 0.
 Without versioning, so is a file that had another name then and would be deleted or replaced.
 Users and links that gain access to old content are named. Then restore asks on a terminal, and otherwise needs --allow-shared.";
@@ -48,7 +48,7 @@ pub(crate) struct RestoreArgs {
     /// Everything below a directory
     #[arg(long, short)]
     recursive: bool,
-    /// Give each file the content that it had then: an age such as 2h, a date such as 2026-12-26, or RFC 3339
+    /// Give each file the content that it had then: an age such as 2h, or a time with its zone such as 2026-12-26T14:30Z
     #[arg(long, value_name = "MOMENT", value_parser = Moment::parse_with_unit)]
     as_of: Option<Moment>,
     /// Only files that were deleted then or later
