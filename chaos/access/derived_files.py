@@ -1,10 +1,11 @@
-"""A conflict copy, an editor's backup and a download are no more open than their source. Arguments name cases."""
+"""A copy, a renamed file and a download are no more open than their source. Arguments name cases."""
 
 import base64
 import contextlib
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -17,6 +18,7 @@ from helpers import DFSCTL, checked, dfsctl, until
 from own_cluster import own_cluster
 
 DRAFT = "draft.txt"
+COPIES = ["draft copy.txt", "draft - Copy.txt", "Copy of draft.txt", "draft.bak", "unrelated"]
 IS_DRAFT = {"StringEquals": {"s3:ExistingObjectTag/state": "draft"}}
 IS_ANONYMOUS = {"Null": {"aws:username": "true"}}
 
@@ -61,13 +63,17 @@ class Site(Bucket):
         readable = {name: content for name in self.names() if (content := self.read(name))}
         assert set(readable.values()) == {"welcome", *public}, f"anonymous callers read {readable}"
 
-    def sync(self, role, local):
-        self.users.dfsctl(role, "sync", local, self.address("p/"), code=0)
+    def sync(self, role, local, flags=""):
+        self.users.dfsctl(role, f"sync {flags}", local, self.address("p/"), code=0)
+
+    def fetch(self, role):
+        self.users.dfsctl(role, "sync", self.address("p/"), self.home / "fetched", code=0)
+        return self.home / "fetched"
 
     @contextlib.contextmanager
-    def watched(self, role, umask=0o022):
+    def watched(self, role, *flags, umask=0o022):
         local = self.home / "watched"
-        command = [DFSCTL, "--config", f"{role}.toml", "sync", "--watch", local, self.address("p/")]
+        command = [DFSCTL, "--config", f"{role}.toml", "sync", "--watch", *flags, local, self.address("p/")]
         with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL, umask=umask) as process:
             try:
                 until("the first pass", (local / self.draft).exists, seconds=20)
@@ -119,6 +125,75 @@ def backup_in_a_watched_folder(users):
         checked("sed", "-i.bak", "s/.*/mine/", local / DRAFT)
         (local / "news.txt").write_text("news")
         site.check("mine", "first", "news", public=["news"])
+
+
+def rename_and_copy(local):
+    """Returns the names that are new. The public file has the size of the draft."""
+    for name in COPIES:
+        shutil.copyfile(local / DRAFT, local / name)
+    (local / DRAFT).rename(local / "final.txt")
+    with (local / "final.txt").open("a") as file:
+        file.write(", edited")
+    (local / "old").rename(local / "new")
+    (local / "index.html").rename(local / "home.html")
+    (local / "news.txt").write_text("fresh")
+    return {*COPIES, "final.txt", "new/large", "home.html", "news.txt"}
+
+
+def renames_and_copies_in_a_synced_folder(users):
+    for kind, flags in [("default", ""), ("keep-0", "--delete --force")]:
+        site = Site(users, kind)
+        site.write("old/large", "large" * 10_000, Tagging="state=draft")
+        local = site.fetch("editor")
+        rename_and_copy(local)
+        site.sync("editor", local, flags)
+        site.check("first", "first, edited", "large" * 4, public=["fresh"])
+    # A file whose tag was removed stays public when it is edited, although the baseline has its former name.
+    site = Site(users)
+    local = site.fetch("owner")
+    (local / DRAFT).rename(local / "final.txt")
+    site.sync("owner", local)
+    site.check("first")
+    site.s3.delete_object_tagging(Bucket=site.name, Key="t/p/final.txt")
+    (local / "final.txt").write_text("approved")
+    site.sync("owner", local)
+    site.check("approved", public=["approved"])
+
+
+def a_copy_without_a_baseline(users):
+    site = Site(users)
+    (site.home / "up").mkdir()
+    (site.home / "up" / "final.txt").write_text("first")
+    (site.home / "up" / "news.txt").write_text("fresh")
+    site.sync("editor", site.home / "up")
+    site.check("first", "fresh", public=["fresh"])
+
+
+def renames_and_copies_in_a_watched_folder(users):
+    site = Site(users, "keep-0")
+    site.write("old/large", "large" * 10_000, Tagging="state=draft")
+    with site.watched("editor", "--delete", "--force") as local:
+        until("all files", lambda: all((local / name).exists() for name in ["old/large", "index.html"]), seconds=20)
+        names = rename_and_copy(local)
+        until("the new names", lambda: set(site.names()) == names, seconds=20)
+        site.check("first", "first, edited", "large" * 4, public=["fresh"])
+
+
+def copies_in_a_mount(users):
+    site = Site(users)
+    with site.mounted("editor", f"p/{DRAFT}") as file:
+        for name in COPIES:
+            checked("cp", file, file.with_name(name))
+        file.with_name("saved as").write_text(file.read_text())
+        checked("sh", "-c", f"sed s/first/second/ {DRAFT} >piped", cwd=file.parent)
+        # As sed -i before its rename.
+        with file.open() as source:
+            file.with_name("sedA1b2C3").write_text(source.read().upper())
+        file.with_name("news.txt").write_text("fresh")
+        (file.parent / "both").mkdir()
+        checked("cp", file, file.with_name("index.html"), file.parent / "both")
+        site.check("first", "second", "FIRST", public=["fresh"])
+        assert site.read("both/index.html") == "welcome", "the next file of one cp is hidden too"
 
 
 def sed_in_a_mount(users):
@@ -260,6 +335,10 @@ CASES = {
         conflict_copy_of_a_file_that_a_policy_names,
         conflict_copy_of_a_watched_folder,
         backup_in_a_watched_folder,
+        renames_and_copies_in_a_synced_folder,
+        a_copy_without_a_baseline,
+        renames_and_copies_in_a_watched_folder,
+        copies_in_a_mount,
         sed_in_a_mount,
         a_deny_by_name_holds_for_the_backup,
         other_saves_in_a_mount,

@@ -93,8 +93,8 @@ class Folder:
         line = f"sync --watch {self.flags} {self.name} dfs://files/{self.name}"
         self.watcher = Background(self.name, line, program).says("watching")
 
-    def download(self, **options):
-        return dfsctl(f"sync {self.flags} dfs://files/{self.name} {self.name}", **options)
+    def download(self, *flags, **options):
+        return dfsctl(f"sync {self.flags} dfs://files/{self.name} {self.name}", *flags, **options)
 
     def upload(self, **options):
         return dfsctl(f"sync {self.flags} {self.name} dfs://files/{self.name}", **options)
@@ -174,7 +174,7 @@ def unnoticed():
     for folder in watched + one_way:
         folder.write_what_is_lost()
     for folder in one_way:
-        folder.download()
+        folder.download("--overwrite")
     for folder in watched + one_way:
         folder.has_what_is_lost()
     for folder in (stopped, old_watch, mixed, old_mixed):
@@ -248,11 +248,12 @@ def no_rollback():
     for folder in downloads + watches:
         put(f"{folder.name}/of-{folder.name}", "names the baseline")
         put(f"{folder.name}/reused", "later reused")
-    down.download()
     for folder in (old_down, old_shared):
+        # Without a baseline, the older content would become a conflict copy.
+        Path(folder.name, "reused").unlink()
         checked(released, "sync", *folder.flags.split(), f"dfs://files/{folder.name}", folder.name)
-    watched.download()
-    old_watch.download()
+    for folder in (down, *watches):
+        folder.download("--overwrite")
     for folder, program in ((watched, DFSCTL), (old_watch, released)):
         folder.watch(program)
         until("a whole baseline", folder.is_recorded, tolerated=OSError)

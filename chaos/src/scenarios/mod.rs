@@ -215,6 +215,7 @@ pub const SCENARIOS: &[Scenario] = &[
     folders::SYNC,
     sync_trees::TREES,
     sync_trees::EXFAT,
+    sync_trees::LAST_COPIES,
     sync_watch::SYNC_WATCH,
     sync_watch::FOLDERS,
     sync_watch::MOUNTS,

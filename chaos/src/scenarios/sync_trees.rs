@@ -9,6 +9,7 @@ use super::{Context, Scenario, amount};
 use crate::cluster::{Cluster, ClusterOptions, checked};
 use crate::faults::needs;
 use crate::python;
+use crate::scenario::Tier;
 
 pub const TREES: Scenario = Scenario {
     name: "sync-trees",
@@ -35,6 +36,24 @@ pub const EXFAT: Scenario = Scenario {
         needs::file(&["/usr/sbin/mount.exfat-fuse", "/sbin/mount.exfat-fuse"], "exfat-fuse")?;
         run_script(context, "exfat.py")
     },
+    ..Scenario::DEFAULT
+};
+
+pub const LAST_COPIES: Scenario = Scenario {
+    name: "sync-last-copies",
+    about: "A first sync, --delete after an incomplete download, another user's open file and lost chunks cost no last copy.",
+    run: |_| {
+        needs::root()?;
+        needs::program(&["ip"], "iproute2")?;
+        let (mut isolated, scratch) = (Command::new("unshare"), tempfile::tempdir()?);
+        isolated.args(["--net", "--pid", "--kill-child", "--mount-proc"]);
+        isolated.arg(needs::program(&["python3"], "python3")?);
+        let mut command = python::script_without_cluster(isolated, "sync/last_copies.py", scratch.path())?;
+        let output = command.env_remove("DFSCTL_CONFIG").output()?;
+        print!("{}", String::from_utf8(checked("last_copies.py", output)?)?);
+        Ok(())
+    },
+    tier: Tier::Ci,
     ..Scenario::DEFAULT
 };
 
