@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,6 +57,8 @@ pub(crate) struct Upload {
     /// Only a [`Writer`](super::Writer) sets it, before its first chunk.
     pub customer_key: OnceLock<CustomerKey>,
     pub unpaged: Unpaged,
+    /// How many plans its chunks have got.
+    pub plans: AtomicU32,
 }
 
 impl Upload {
@@ -74,6 +77,7 @@ impl Upload {
             appended: 0,
             customer_key: OnceLock::new(),
             unpaged: Unpaged::default(),
+            plans: AtomicU32::new(0),
         }
     }
 }
@@ -191,7 +195,7 @@ pub(crate) async fn deliver(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
 async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durability> {
     let _timing = upload.client.inner.longest.time();
     let (target, min_ack) = (upload.policy.target as usize, upload.policy.min_ack as usize);
-    let start = Instant::now();
+    let (mut short_since, mut plans) = (Instant::now(), upload.plans.load(Ordering::Relaxed));
     let deadline = upload.client.inner.awake.deadline(upload.client.patience());
     let mut backoff = Backoff::new();
     let mut receipts: Vec<Bytes> = Vec::new();
@@ -211,6 +215,14 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
             }
         };
         upload.unpaged.check_open()?;
+        // Other chunks of this put may have taken the last room. The leader says `no_space` once heartbeats have counted them.
+        let plans_now = upload.plans.load(Ordering::Relaxed);
+        if plan.is_ok() {
+            upload.plans.fetch_add(1, Ordering::Relaxed);
+            plans += 1;
+        } else if std::mem::replace(&mut plans, plans_now) != plans_now {
+            short_since = Instant::now();
+        }
         let error = match plan {
             Ok(plan) if plan.stored && receipts.is_empty() => {
                 return Ok(Durability { receipts, stripe: None });
@@ -290,7 +302,9 @@ async fn send_until_durable(upload: &Upload, mut wish: Wish<'_>) -> Result<Durab
             }
             Err(_) if enough => return Ok(Durability { receipts, stripe: None }),
             Err(error) if error.is_retryable() => error,
-            Err(error) if error.code == ErrorCode::NotEnoughNodes && start.elapsed() < SHORTAGE => error,
+            Err(error) if error.code == ErrorCode::NotEnoughNodes && short_since.elapsed() < SHORTAGE => {
+                error
+            }
             Err(error) => return Err(error),
         };
         let pause = backoff.pause();

@@ -164,6 +164,17 @@ impl Reservations {
         chunks.into_iter().filter_map(|chunk| self.end(owner, chunk)).collect()
     }
 
+    /// Ends those of `owner` that were made before this time. Says whether there were any.
+    pub fn end_older(&mut self, owner: Owner, made_before: MonotonicMillis) -> bool {
+        let of_owner = self.all.range((owner, ChunkId([0; 32]))..=(owner, ChunkId([0xff; 32])));
+        let older = of_owner.filter(|(_, reserved)| reserved.until < made_before + GRANT_LIFETIME_MS);
+        let chunks: Vec<ChunkId> = older.map(|((_, chunk), _)| *chunk).collect();
+        for chunk in &chunks {
+            self.end(owner, *chunk);
+        }
+        !chunks.is_empty()
+    }
+
     /// Bytes reserved on a node, if there are any.
     pub fn on(&mut self, node: &NodeId, now: MonotonicMillis) -> Option<&Reserved> {
         self.expire(now);

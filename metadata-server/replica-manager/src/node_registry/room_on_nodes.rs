@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use dfs_types::limits::NODE_HEARTBEAT_MS;
 use dfs_types::{ChunkId, MonotonicMillis, NodeId, PrincipalId, TaskId, UploadId};
 
 use super::registry::{Known, NodeRegistry};
@@ -62,6 +63,14 @@ impl NodeRegistry {
     /// An upload's chunk is about to be planned again, so its room on the nodes of the last plan is free.
     pub fn plan_again(&self, upload: UploadId, chunk: ChunkId) {
         self.lock().reservations.end(Owner::Upload(upload), chunk);
+    }
+
+    /// A chunk that is stored and in no page yet counts twice: as reserved, and in its node's heartbeat. So an upload that finds no
+    /// room gives up the reservations that a heartbeat has probably seen. If a chunk was not stored after all, its node may refuse it.
+    pub fn end_stored_reservations(&self, upload: UploadId, now: MonotonicMillis) -> bool {
+        self.lock()
+            .reservations
+            .end_older(Owner::Upload(upload), now.saturating_sub(NODE_HEARTBEAT_MS * 3 / 2))
     }
 
     /// Reserves room for a chunk of this user's upload on each of these nodes, until it is stored or the grants expire.

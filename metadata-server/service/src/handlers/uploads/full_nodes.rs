@@ -66,13 +66,14 @@ impl Session {
         let garbage = query::counters(&self.local()?)?.trash_bytes;
         if garbage > 0 {
             message += &format!(
-                ". Garbage collection is about to free {} for each copy, so retry in a few minutes. Otherwise",
+                ". Garbage collection is about to free {} for each copy, so a retry in a few minutes may succeed",
                 text::size(garbage)
             );
         }
         let steps = self.ways_to_space(table, min_ack, domains)?;
         let wording = format!(
-            ": {}. Deleted files keep their space until the trash is purged",
+            "{} {}. Deleted files keep their space until the trash is purged",
+            if garbage > 0 { ". Otherwise," } else { ":" },
             Setup::default().word(&steps)
         );
         Ok(DfsError::new(ErrorCode::NoSpace, message).with_remedy(wording, steps))

@@ -58,7 +58,12 @@ impl Session {
         let id = UploadId::from_slice(&request.upload_id)?;
         self.still_admitted().await?;
         let target = self.upload_target(id, &request.deferral).await?;
-        self.plan_for(&target.row, &target.view, &request).await
+        let planned = self.plan_for(&target.row, &target.view, &request).await;
+        let lacks_nodes = planned.as_ref().is_err_and(|error| error.code == ErrorCode::NotEnoughNodes);
+        if lacks_nodes && self.parts().registry.end_stored_reservations(id, self.operations.now()) {
+            return Box::pin(self.plan_for(&target.row, &target.view, &request)).await;
+        }
+        planned
     }
 
     pub(super) async fn plan_for(
