@@ -54,6 +54,8 @@ pub enum Step {
     TakeEpoch(Job),
     Deliver(Job, Slot),
     Conclude(Job),
+    /// A put fails, and hands in the receipts that it has.
+    Abort(Job),
     /// A message is lost, or the client, the node or the leader crashes.
     Abandon(Job),
     Ticket(Slot),
@@ -98,9 +100,14 @@ impl Cluster {
 
     pub fn steps(&self, protocol: &Protocol, steps: &mut Vec<Step>) {
         steps.extend(self.on_disk().iter().filter(|slot| self.tickets[slot.index()] != 0).map(Step::Ticket));
+        let may_abort =
+            protocol.configuration.activities.iter().any(|activity| matches!(activity, Activity::Abort));
         for job in &self.jobs {
             steps.extend(job.asked.iter().map(|slot| Step::Deliver(*job, slot)));
             steps.push(Step::Conclude(*job));
+            if may_abort && matches!(job.task, Task::Put { .. }) && !job.answered.is_empty() {
+                steps.push(Step::Abort(*job));
+            }
             if job.takes_epoch_late() && job.epoch != self.metadata.summary.applied {
                 steps.push(Step::TakeEpoch(*job));
             }
@@ -182,7 +189,11 @@ impl Cluster {
             Step::Start(_) | Step::Command(_) | Step::Repeat(_) | Step::Wipe(_) | Step::GoBack => {
                 next.started += 1
             }
-            Step::TakeEpoch(job) | Step::Deliver(job, _) | Step::Conclude(job) | Step::Abandon(job) => {
+            Step::TakeEpoch(job)
+            | Step::Deliver(job, _)
+            | Step::Conclude(job)
+            | Step::Abort(job)
+            | Step::Abandon(job) => {
                 next.jobs.remove(self.jobs.binary_search(&job).expect("the job is under way"));
             }
             Step::Ticket(_) | Step::EndRecovery(_) => {}
@@ -207,6 +218,9 @@ impl Cluster {
             Step::Conclude(old) => {
                 let goes_on = old.proposal().is_none_or(|proposal| next.propose(protocol, proposal));
                 job = old.sequel().filter(|_| goes_on);
+            }
+            Step::Abort(Job { answered: receipts, epoch, .. }) => {
+                _ = next.propose(protocol, Proposal::DiscardChunks { receipts, epoch })
             }
             Step::Abandon(_) => {}
             Step::Ticket(slot) => next.delete_below(protocol, slot)?,

@@ -42,6 +42,7 @@ pub enum Proposal {
     AppendPage { file: u8, receipts: SlotSet, epoch: u64 },
     CommitUpload { file: u8 },
     EndUpload { file: u8 },
+    DiscardChunks { receipts: SlotSet, epoch: u64 },
     DeleteFile { file: u8 },
     SetBucket(Redundancy),
     SetNodeState(Node, v1::NodeState),
@@ -78,10 +79,7 @@ impl Proposal {
                 upload_id: id(file),
                 clear: clear_list(&[entry()]).into(),
                 sealed: sealed(60),
-                locations: vec![v1::StoredAtList {
-                    stored: receipts.and(SlotSet::REPLICAS).iter().map(|slot| slot.stored(epoch)).collect(),
-                    stripe: stripe(receipts, epoch),
-                }],
+                locations: vec![locations(receipts, epoch)],
                 ..Default::default()
             }),
             Self::CommitUpload { file } => Kind::CommitUpload(v1::CommitUpload {
@@ -94,6 +92,13 @@ impl Proposal {
             Self::EndUpload { file } => {
                 Kind::EndUpload(v1::EndUpload { upload_ids: vec![id(file)], expired: true, idle_since_ms: 0 })
             }
+            Self::DiscardChunks { receipts, epoch } => Kind::DiscardChunks(v1::DiscardChunks {
+                chunks: vec![v1::DiscardedChunk {
+                    chunk,
+                    sealed_length: entry().sealed_length(),
+                    locations: Some(locations(receipts, epoch)),
+                }],
+            }),
             Self::DeleteFile { file } => Kind::DeleteFile(v1::DeleteFile {
                 bucket_id: BUCKET.to_vec().into(),
                 key: format!("f{file}"),
@@ -205,6 +210,13 @@ pub fn founding(nodes: impl Iterator<Item = Node>, redundancy: Redundancy) -> Ve
 
 pub fn entry() -> Entry {
     Entry::raw(CHUNK.chunk, CHUNK_BYTES)
+}
+
+fn locations(receipts: SlotSet, epoch: u64) -> v1::StoredAtList {
+    v1::StoredAtList {
+        stored: receipts.and(SlotSet::REPLICAS).iter().map(|slot| slot.stored(epoch)).collect(),
+        stripe: stripe(receipts, epoch),
+    }
 }
 
 fn stripe(receipts: SlotSet, epoch: u64) -> Option<v1::NewStripe> {

@@ -19,6 +19,8 @@ pub struct Bounds {
 pub(crate) enum Activity {
     /// At most so many, all with the same content.
     Put(u8),
+    /// A put may end with an abort that hands in its receipts.
+    Abort,
     Delete,
     /// An open upload expires.
     Expire,
@@ -104,6 +106,36 @@ pub const CONFIGURATIONS: &[Configuration] = &[
         must_reach: &[M::Commit, M::Purge, M::Orphan, M::StaleOrphan, M::Deletion, M::LateTicket],
         small: Bounds { operations: 5, jobs: 2 },
         large: Bounds { operations: 9, jobs: 3 },
+    },
+    Configuration {
+        name: "aborts",
+        nodes: 2,
+        redundancy: Replicas(2),
+        replicas: 0,
+        has_stripe: false,
+        activities: &[Put(2), Abort, Delete, Purge, RaiseFloor, Inventory, Repeat],
+        must_reach: &[
+            M::Discard,
+            M::StaleDiscard,
+            M::Revival,
+            M::RefusedPage,
+            M::Purge,
+            M::Deletion,
+            M::LateTicket,
+        ],
+        small: Bounds { operations: 4, jobs: 2 },
+        large: Bounds { operations: 5, jobs: 3 },
+    },
+    Configuration {
+        name: "aborts-coded",
+        nodes: 3,
+        redundancy: Coded,
+        replicas: 0,
+        has_stripe: false,
+        activities: &[Put(2), Abort, Purge],
+        must_reach: &[M::Discard, M::DirectStripe, M::Commit, M::Purge, M::Deletion],
+        small: Bounds { operations: 3, jobs: 2 },
+        large: Bounds { operations: 4, jobs: 3 },
     },
     Configuration {
         name: "gc-repair",

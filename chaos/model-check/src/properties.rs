@@ -49,6 +49,8 @@ pub enum Mechanism {
     DirectStripe,
     RefusedPage,
     RefusedCommit,
+    Discard,
+    StaleDiscard,
     Purge,
     StalePurge,
     Orphan,
@@ -91,6 +93,7 @@ impl Mechanism {
             }
             Proposal::AppendPage { receipts, .. } if receipts.is_empty() => Self::Dedup,
             Proposal::CommitUpload { .. } => Self::Commit,
+            Proposal::DiscardChunks { .. } => either(Self::Discard, Self::StaleDiscard),
             Proposal::PurgeChunks { .. } => either(Self::Purge, Self::StalePurge),
             Proposal::EndRecovery { .. } => Self::Recovery,
             Proposal::PurgeOrphans { .. } => either(Self::Orphan, Self::StaleOrphan),

@@ -52,6 +52,9 @@ fn describe(step: Step, before: &Cluster) -> String {
             Task::Moved(_) => format!("{}: plans the trim", name(job)),
             _ => format!("{}: {}", name(job), job.proposal().map_or("no copy is confirmed".into(), command)),
         },
+        Step::Abort(job) => {
+            format!("{}: aborted with receipts {} {}", name(job), job.answered, at(job.epoch))
+        }
         Step::Abandon(job) => format!("{}: abandoned", name(job)),
         Step::Ticket(slot) => {
             let (ticket, epoch) = (before.tickets[slot.index()], before.disks[slot.index()]);
