@@ -168,7 +168,7 @@ NAMED = [
     differs bucket policy: user-1 PutObject plain/b/x body=7
     user-1 GetObject plain/b/x
     key-1 PutObject plain/a/y body=8
-    differs anonymous upload: anonymous PutObject plain/a/y body=20000
+    anonymous PutObject plain/a/y body=20000
     differs anonymous upload: anonymous PutObject plain/a/y body=9 x-amz-acl=public-read
     differs anonymous copy: anonymous CopyObject plain/a/y x-amz-copy-source=plain/a/x
     root DeleteBucketPolicy plain/

@@ -14,7 +14,6 @@ from objects import MARKER
 from wire import ADDRESS, Response
 from witness import Witness
 
-ANONYMOUS_UPLOAD_BYTES = 16 * 1024
 REFUSED_GRAMMAR = ("ObjectTag", '"Date', "?", '"NotResource"', "jwt:")
 # The left operation is allowed exactly if MinIO allows the right one. CreateMultipartUpload needs s3:PutObject.
 GOES_WITH = {
@@ -226,9 +225,9 @@ def missing_key(case: Case) -> bool:
 
 def anonymous_upload(case: Case) -> bool:
     call = case.call
-    is_large = call.size > ANONYMOUS_UPLOAD_BYTES or call.name in ("CreateMultipartUpload", "ListMultipartUploads")
+    is_list = call.name == "ListMultipartUploads"
     is_published = call.options.get("x-amz-acl") == "public-read" and case.is_less
-    return call.caller == "anonymous" and (is_large or is_published) and case.old.allowed
+    return call.caller == "anonymous" and (is_list or is_published) and case.old.allowed
 
 
 def anonymous_copy(case: Case) -> bool:
@@ -353,7 +352,7 @@ DIFFERENCES: dict[str, Callable[[Case], bool]] = {
     "public bucket": public_bucket,
     # Who may list can tell it from a forbidden key.
     "missing key": missing_key,
-    # It has at most 16 KiB, and so no parts. It cannot ask for a public ACL.
+    # It cannot ask for a public ACL. A list of uploads must be signed.
     "anonymous upload": anonymous_upload,
     # A copy must be signed.
     "anonymous copy": anonymous_copy,

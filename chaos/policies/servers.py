@@ -126,8 +126,6 @@ class Cluster(Server):
                 return self.dfsctl(f"group join {group} {' '.join(users)}", code=None)
             case ["admin", "group", "remove", _, group, *users]:
                 return self.dfsctl(f"group leave {group} {' '.join(users)}", code=None)
-            case ["admin", "user", "disable", _, user]:
-                return self.dfsctl(f"user disable {user}", code=None)
             case ["admin", "user", "svcacct", "add", _, parent, "--access-key", key, *_]:
                 self.live_keys[key] = parent
             case ["admin", "user", "svcacct", "disable", _, key]:

@@ -54,11 +54,10 @@ def lists(s3, somebody, stranger, refused):
     assert {grant["Permission"] for grant in acl["Grants"]} == {"READ", "READ_ACP"}, acl
     refused("AccessDenied", stranger.put_object_acl, Bucket=BUCKET, Key="open", ACL="private")
 
-    # Strangers may write a little where everybody may.
+    # Strangers may write where everybody may.
     s3.put_bucket_acl(Bucket=BUCKET, ACL="public-read-write")
     stranger.put_object(Bucket=BUCKET, Key="note", Body=b"hello")
-    refused("AccessDenied", stranger.put_object, Bucket=BUCKET, Key="film", Body=b"a" * 100_000)
-    refused("AccessDenied", stranger.create_multipart_upload, Bucket=BUCKET, Key="film")
+    stranger.put_object(Bucket=BUCKET, Key="note", Body=b"a" * 100_000)
     refused("AccessDenied", stranger.get_object, Bucket=BUCKET, Key="note")
     assert s3.get_object(Bucket=BUCKET, Key="note")["Body"].read() == b"a" * 100_000
     s3.put_bucket_acl(Bucket=BUCKET, ACL="private")

@@ -432,6 +432,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve_access::SERVE_ADDRESSES,
     serve_access::SERVE_LIKE_MINIO,
     serve_access::SERVE_MC_ADMIN,
+    serve_access::SERVE_ORDINARY_REQUESTS,
     serve_access::SERVE_CONSOLE_ADDRESS,
     secrecy::NOTHING_IN_THE_CLEAR,
     share_links::SHARE_LINKS,

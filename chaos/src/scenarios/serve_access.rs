@@ -77,6 +77,25 @@ fn mc_admin(_: &Context) -> Result<()> {
     Ok(())
 }
 
+pub const SERVE_ORDINARY_REQUESTS: Scenario = Scenario {
+    name: "serve-ordinary-requests",
+    about: "Conditional and anonymous uploads, CORS, event rules, idle connections and mc admin work as at MinIO. A bucket that was \
+            imported from a real MinIO drops leading slashes, and no Deny is passed that way.",
+    run: ordinary_requests,
+    tier: Tier::Ci,
+    ..Scenario::DEFAULT
+};
+
+fn ordinary_requests(_: &Context) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut script = script("serve/ordinary_requests.py", folder.path())?;
+    script
+        .env("MC", needs::installed("programs.sh", "chaos/s3/programs.txt")?.join("mc"))
+        .env("MINIO", needs::installed("programs.sh", "chaos/s3/minio.txt")?.join("minio"));
+    ensure!(script.status()?.success(), "ordinary_requests.py has failed: see above");
+    Ok(())
+}
+
 pub const SERVE_CONSOLE_ADDRESS: Scenario = Scenario {
     name: "serve-console-address",
     about: "Under a Deny by address, the console lists, downloads and uploads for the allowed browser and for no other.",
