@@ -359,6 +359,9 @@ def a_denied_lock_is_not_shown():
     bucket.s3.put_object_legal_hold(Bucket=bucket.name, Key="held", LegalHold={"Status": "ON"})
     for kind, action in itertools.product(KINDS, headers):
         credentials = bucket.restrict(kind, deny(action, f"{bucket.name}/*"))
+        if not credentials:
+            faults.append(f"{kind}, {action}: refused")
+            continue
         for method in ("HEAD", "GET"):
             response = bucket.send(credentials, f"{method} /B/held")
             shown = {name for name, header in headers.items() if header in response.headers}

@@ -177,6 +177,27 @@ await journey({
     await button(ann, "Dismiss").click();
   },
 
+  async "a saved public access block changes only what was ticked"() {
+    await api(ann, "CreateBucket", { name: "leaflets", policy: { target: 1 } });
+    await visit(ann, "settings/leaflets/?tab=policy");
+    const change = async (label, isOn) => {
+      await button(region(ann, "Block public access"), "Change").click();
+      await ann.getByLabel(label).setChecked(isOn);
+      await submit(ann, "Save");
+      if (!isOn) {
+        await ann.getByLabel("I understand").check();
+        await submit(ann, "Save");
+      }
+      await sees(region(ann, "Block public access").locator("dl > div", { hasText: label }), isOn ? /On$/ : /Off$/);
+      return api(ann, "GetBucketAccess", { name: "leaflets", setting: "ACCESS_SETTING_PUBLIC_ACCESS_BLOCK" });
+    };
+    // As part of the block, it would close the bucket's publications.
+    assert((await change("Refuse new public policies", true)).ignoresListsByDefault);
+    assert((await change("Refuse new public policies", false)).ignoresListsByDefault);
+    await change("Refuse new public policies", true);
+    assert(!(await change("Ignore public ACLs", false)).block.ignoreLists);
+  },
+
   async "both pages of an upload link say who will be able to read"() {
     await api(ann, "CreateBucket", { name: "club", policy: { target: 1 } });
     await store(ann, "/club/Forms/", "");
@@ -186,16 +207,26 @@ await journey({
       await sees(visitor, text);
     };
     await says("Whoever has access to it can read them");
-    await shareLink(ann, "/club/");
+    await choose(ann, "/club/", "Forms", "Share");
+    await tab(ann, "Link").click();
+    await submit(ann, "Create link");
+    await sees(ann, "could read what visitors send");
+    await says("Whoever has access to it can read them");
+    await ann.getByLabel("Let them read what visitors send").check();
+    await submit(ann, "Create link");
+    await ann.getByLabel("Share link").waitFor();
+    await submit(ann, "Close");
     await says("Anyone who has a share link to that folder");
-    await api(ann, "ShareFolder", { path: "/club/Forms/", with: "authenticated", actions: 3 });
+    const [grant, mutation] = [{ path: "/club/Forms/", with: "authenticated", actions: 3 }, { allowShared: true }];
+    await assert.rejects(api(ann, "ShareFolder", grant), /could read what visitors send/);
+    await api(ann, "ShareFolder", { ...grant, mutation });
     await says("Every user of this server");
     const statement = { Effect: "Allow", Principal: "*", Action: "s3:GetObject", Resource: "arn:aws:s3:::club/*.pdf" };
     const policy = localFile("policy.json", JSON.stringify({ Version: "2012-10-17", Statement: [statement] }));
-    await dfsctl("bucket", "policy", "club", "--set", policy);
+    await dfsctl("bucket", "policy", "club", "--set", policy, "--allow-shared");
     await says("anyone can read what you send");
     await dfsctl("bucket", "policy", "club", "--clear");
-    await api(ann, "ShareBucket", { bucket: "club", with: "everyone", actions: 3 });
+    await api(ann, "ShareBucket", { bucket: "club", with: "everyone", actions: 3, mutation });
     await says("anyone can read what you send");
     await checkBoth(visitor, "public-inbox");
     await choose(ann, "/club/", "Forms", "Share");
