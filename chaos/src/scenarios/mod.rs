@@ -61,6 +61,7 @@ mod join;
 mod key_rotation;
 mod kills;
 mod large_packets;
+mod last_copies;
 mod late;
 mod login;
 mod lying_node;
@@ -238,6 +239,7 @@ pub const SCENARIOS: &[Scenario] = &[
     readers::NARROW_KEYS,
     readers::DERIVED_FILES,
     readers::REFUSALS,
+    last_copies::SEEDS,
     minio_rights::CASES,
     minio_rights::SEEDS,
     minio_rights::UPGRADE,
