@@ -251,6 +251,22 @@ def verify_sends_bad_chunks_again(repository):
     repository.back_up(sent_chunks=0)
 
 
+def a_month_of_runs_mends_everything(repository):
+    """Without --verify, a damaged object stayed for ever."""
+    newest = repository.back_up()["snapshot"]
+    good = {key: flip(key) for key in repository.pick(5)}
+    for pieces in json.loads(snapshot_text(repository, newest))["pieces"].values():
+        for piece in pieces:
+            flip(f"{repository.prefix}metadata/{piece['id']}")
+    reads = []
+    for _ in range(29):
+        repository.back_up(missing_chunks=0)
+        reads.append(set(sent("GET", "/chunks/")))
+    assert {key: s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() for key in good} == good
+    assert sum(map(len, reads)) >= CHUNKS > 4 * max(map(len, reads)), "each run reads only a part"
+    repository.run(f"backup drill --master-key-file {CLUSTER / 'master.key'}")
+
+
 def a_bad_snapshot_stops_no_backup(repository):
     repository.back_up()
     name = repository.back_up()["snapshot"]
@@ -321,6 +337,7 @@ CASES = {
     for case in [
         backup_passes_refused_chunks,
         verify_sends_bad_chunks_again,
+        a_month_of_runs_mends_everything,
         a_bad_snapshot_stops_no_backup,
         prune_deletes_nothing_on_a_guess,
         listings_have_several_pages,

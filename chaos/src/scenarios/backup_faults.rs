@@ -27,11 +27,12 @@ pub const BAD_CHUNKS: Scenario = Scenario {
 pub const REFUSALS: Scenario = Scenario {
     name: "backup-refusals",
     about: "Refused writes and unreadable snapshots stop no backup. Pruning deletes nothing if a listing is incomplete or \
-            a kept snapshot cannot be read.",
+            a kept snapshot cannot be read. 29 plain runs mend every damaged object.",
     run: |context| {
         at_minio(
             context,
-            "backup_passes_refused_chunks a_bad_snapshot_stops_no_backup prune_deletes_nothing_on_a_guess",
+            "backup_passes_refused_chunks a_bad_snapshot_stops_no_backup prune_deletes_nothing_on_a_guess \
+             a_month_of_runs_mends_everything",
         )
     },
     ..Scenario::DEFAULT
