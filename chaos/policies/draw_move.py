@@ -82,7 +82,7 @@ def single_buckets(draw: Random) -> Move:
             f"dfsctl s3key create {user} --user {user} --from-file {user}.env --bucket {bucket}",
         ]
     change_objects(move)
-    move.steps += [f"dfsctl import finish s3://{bucket} {SOURCE} --yes" for bucket in BUCKETS]
+    move.steps += [f"dfsctl import finish s3://{bucket} {SOURCE} --yes --allow-hidden" for bucket in BUCKETS]
     return move
 
 

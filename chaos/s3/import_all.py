@@ -103,6 +103,8 @@ def policy_file(statements):
 
 def run_all(line, code=0):
     flags = f"--all --iam old-iam-info.zip --s3-credentials minio.env --s3-endpoint {proxy.url}"
+    if line.startswith("finish"):
+        flags += " --allow-hidden"
     done = dfsctl(f"import {line} {flags}", code=code)
     assert "hush" not in done.stdout + done.stderr and ROOT["AWS_SECRET_ACCESS_KEY"] not in done.stdout + done.stderr
     return done

@@ -5,6 +5,7 @@ import json
 import os
 import random
 import re
+from pathlib import Path
 
 import botocore
 from faulty_proxy import BreakOff, FlipByte, Gunzip, Headers, Refuse, Rewrite, Throttle
@@ -183,6 +184,33 @@ def keys_behind_an_object():
         report = run_import(f"finish s3://{bucket} --yes")
         assert [read(key, bucket) for key in ["notes/same", "notes/changed", "notes"]] == [b"1", b"22", b"3"]
         assert report["unlisted"]["count"] == (2 if IS_MINIO else 0), report
+
+
+def keys_that_no_run_has_seen():
+    """`finish` exited with 0 without the objects below a deleted `data`."""
+    for bucket, versioned, name in [("unseen", True, "data"), ("dotted", True, "t.db"), ("living", False, "logs")]:
+        create(bucket, versioned)
+        put(bucket, name, b"file")
+        if versioned:
+            source.delete_object(Bucket=bucket, Key=name)
+        keys = ["cat.jpg", *(f"{name}/{number} ü.txt" for number in range(3))]
+        for key in keys:
+            put(bucket, key, key.encode())
+        source.put_object_tagging(Bucket=bucket, Key=keys[1], Tagging={"TagSet": [{"Key": "a", "Value": "b"}]})
+        run_import(f"s3://{bucket}")
+        finish = f"finish s3://{bucket} --yes"
+        if IS_MINIO:
+            assert run_import(finish, 1, waiver="")["may_hide"]["items"] == [f"/{bucket}/{name}"]
+            Path("keys.txt").write_text("\r\n".join([*keys[:2], "misspelt"]), "utf-8-sig")
+            assert paths(run_import(finish, 1, waiver="--keys keys.txt"), "failed") == [f"/{bucket}/misspelt"]
+            Path("keys.txt").write_text("\n".join(keys))
+        assert run_import(finish, waiver="--keys keys.txt" if IS_MINIO else "")["finished"]
+        assert [read(key, bucket) for key in keys] == [key.encode() for key in keys]
+        assert gateway.get_object_tagging(Bucket=bucket, Key=keys[1])["TagSet"] == [{"Key": "a", "Value": "b"}]
+    create("ordinary")
+    put("ordinary", "2026/cat.jpg", b"1")
+    run_import("s3://ordinary")
+    assert run_import("finish s3://ordinary --yes", waiver="")["finished"]
 
 
 def acl_headers_of_applications():
@@ -376,12 +404,14 @@ def a_short_stop():
     assert run_import("finish s3://stop", 1)["locks"]["legal_holds"] == 1, (
         "no lock is missed unless the operator says so"
     )
+    assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags, "and no tag"
     if not IS_MINIO:
-        # With the tags of the first run, the policy would publish `tagged`.
+        # With old tags, the policy could publish `tagged`.
         statement = {"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::stop/*"}
         statement["Condition"] = {"StringNotEquals": {"s3:ExistingObjectTag/late": "1"}}
         source.put_bucket_policy(Bucket="stop", Policy=json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
-        assert "add --recheck" in dfsctl(f"import finish s3://stop --with-access --yes {FLAGS}", code=1).stderr
+        line = f"import finish s3://stop --with-access --no-recheck --yes {FLAGS}"
+        assert "without --no-recheck" in dfsctl(line, code=1).stderr
     report = run_import("finish s3://stop --recheck --yes")
     assert (report["locks"]["legal_holds"], report["not_rechecked"]) == (1, 0), report
     assert gateway.get_object_tagging(Bucket="stop", Key="tagged")["TagSet"] == tags
@@ -397,6 +427,7 @@ run_cases(
         withdrawn_versions,
         deleted_files,
         keys_behind_an_object,
+        keys_that_no_run_has_seen,
         acl_headers_of_applications,
         null_versions,
         reopening,

@@ -28,7 +28,10 @@ proxy = FaultyProxy(source.meta.endpoint_url)
 FLAGS = f"--s3-credentials {shlex.quote(SOURCE_FILE)} --s3-endpoint {proxy.url} --output json"
 
 
-def run_import(line, status=0, page_size=7):
+def run_import(line, status=0, page_size=7, waiver="--allow-hidden"):
+    """Most keys of the tests have no extension, so at MinIO they could hide others."""
+    if line.startswith("finish"):
+        line += f" {waiver}"
     report = dfsctl(f"import {line} {FLAGS} --page-size {page_size}", code=status).stdout
     print(report, end="")
     return json.loads(report)
