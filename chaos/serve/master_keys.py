@@ -135,7 +135,33 @@ def folders_of_the_old_key():
     assert len(keys("j")) == 1, "a pruned key has come back"
 
 
+def the_only_offsite_backup():
+    """After add, rotate and prune every check passed, and the kit did not open that backup."""
+    server, _ = with_files("only")
+    kit, prune = key_file("only").parent, f"key prune {key_file('only')}"
+    dfsctl("cluster backup offsite")
+    dfsctl("key add", key_file("only"))
+    dfsctl("key rotate")
+    assert "offsite" in dfsctl(prune, code=4).stderr
+    Path("status.json").write_text(dfsctl("key status --output json").stdout)
+    assert "offsite" in dfsctl(f"{prune} --status status.json", code=4).stderr
+    dfsctl(f"cluster backup drill offsite --kit {kit}")
+
+    shutil.copytree(kit, "pruned")
+    dfsctl("key prune pruned/master.key --abandon-backups")
+    assert "offsite" in dfsctl("pki check-kit pruned", code=5).stderr
+    assert "backup_key_missing" in dfsctl("cluster check --output json", code=None).stdout
+
+    dfsctl("cluster backup offsite")
+    dfsctl(prune)
+    dfsctl(f"pki check-kit {kit}")
+    dfsctl(f"cluster backup drill offsite --kit {kit}")
+    assert "backup_key_missing" not in dfsctl("cluster check --output json", code=None).stdout
+    server.stop()
+
+
 run_cases(
+    the_only_offsite_backup,
     added_on_each_disk,
     conflict_of_the_release,
     rotation_waits_for_every_disk,

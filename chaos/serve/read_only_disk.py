@@ -99,6 +99,7 @@ def metadata_disk() -> None:
     go_read_only("s")
     error_of_delete(ledger)
     server.says(READ_ONLY).stop()
+    assert server.process.returncode == 1
     copy = f"copy all of {Path('s').absolute()} to a new disk with `cp -a`"
     assert "a restore would lose it" in server.log.read_text() and copy in server.log.read_text()
     refusal = dfsctl("serve p --metadata-disk s", code=1, timeout=60).stderr

@@ -38,7 +38,8 @@ class Server:
 
     def stop(self):
         self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(60) == 0
+        code = self.process.wait(60)
+        assert code == int("but the last backup of the metadata" in self.log.read_text()), code
         assert not servers()
 
 

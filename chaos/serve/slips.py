@@ -56,14 +56,21 @@ def variables_as_people_save_them():
         said = checked(*shlex.split(line), code=code, text=True).stderr
         return said if code else Path("dfs-serve.env").read_text().strip()
 
-    plain = "DISKS=/mnt/a /mnt/b\nDFS_ROOT_PASSWORD=a #secret"
-    exported = "# disks\nexport DISKS=/mnt/a /mnt/b  # new\n  export DFS_ROOT_PASSWORD=a #secret\n"
+    plain = "DISKS=/mnt/a /mnt/b\nDFS_SERVE_KIT=/kit\nDFS_ROOT_PASSWORD='a #secret'"
+    exported = (
+        "# disks\nexport DISKS=/mnt/a /mnt/b  # new\nDFS_SERVE_KIT=/kit # off the disks\n"
+        "  export DFS_ROOT_PASSWORD='a #secret' # of admin\n"
+    )
     windows = exported.replace("\n", "\r\n")
     for content in (plain.encode(), exported.encode(), plain.encode("utf-8-sig"), windows.encode("utf-16")):
         assert re.sub(" +\n", "\n", for_systemd(content)) == plain, content
     assert Path("dfs-serve.env").stat().st_mode & 0o777 == 0o600
     assert for_systemd(None) == ""
-    assert "line 2 of serve.env" in for_systemd(b"A=1\ndisks=/mnt/a\n", code=2)
+    for line in ("disks=/mnt/a", "DFS_SERVE_KIT /kit", "DFS_KIT=/kit", "DFS_ROOT_PASSWORD=hush #old", "DISKS='/a"):
+        said = for_systemd(f"A=1\n{line}\n".encode(), code=2)
+        assert "line 2 of serve.env" in said and "hush" not in said, said
+    Path("serve.env").write_text("DFS_LOG_LEVEL=info\nDFS_S3_HOSTS=a.test\nDFS_COLOUR=red\nDFS_DATA_DIR=/a\n")
+    assert re.findall(r"line (\d)", dfsctl("serve --normalize-env serve.env").stderr) == ["3", "4"]
 
 
 def flipped_after(text):
