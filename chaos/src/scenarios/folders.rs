@@ -269,7 +269,7 @@ fn undo(shell: &Shell, folder: &str) -> Result<()> {
     shell.has(&format!("{folder}/a"), "good")?;
     shell.does(&format!("{as_of} --delete"), &["deleted note"]).context("a second run copies nothing")?;
     shell.does(&format!("restore {folder}/long-gone"), &["restored long-gone"])?;
-    shell.fails(&format!("restore -r {folder} --as-of 2999-01-01"), 2, "future")?;
+    shell.fails(&format!("restore -r {folder} --as-of 2999-01-01T00:00Z"), 2, "future")?;
     shell.fails(&format!("restore -r {folder}/none/"), 3, "trash")?;
 
     shell.fails(&format!("mv -r {folder} {folder}/inner"), 2, "into itself")?;
