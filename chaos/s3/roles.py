@@ -211,7 +211,7 @@ def each_call_needs_its_action():
             assert outcome(getattr(session(EVERYTHING, deny(action, "*")), call), **arguments) in DENIED
             # Two of them read an object too, and one names objects.
             also = {"GetObjectAttributes": "GetObject", "CopyObject": "GetObject", "UploadPartCopy": "GetObject"}
-            also |= {"PutBucketNotificationConfiguration": "ListBucket", "DeleteBucket": "ListBucket"}
+            also |= {"PutBucketNotificationConfiguration": "ListBucket"}
             only = session(allow(f"{action} {also.get(name, '')}", "*"))
             assert outcome(getattr(only, call), **arguments) not in DENIED
 

@@ -87,6 +87,7 @@ def a_foreign_object_stays_and_is_named():
     assert [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]] == ["rows/foreign"]
     s3.delete_object(Bucket=bucket, Key="rows/foreign")
     s3.delete_bucket(Bucket=bucket)
+    dfsctl("bucket purge", bucket)
 
 
 def what_cannot_work_is_refused_before_anything_is_stored():

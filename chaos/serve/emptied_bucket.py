@@ -1,4 +1,4 @@
-"""A bucket with a large trash is deleted in one request and made again, and the leader dies during the purge."""
+"""A bucket with a large trash is deleted in one request, purged and made again. The leader dies during the purge."""
 
 import os
 import signal
@@ -39,7 +39,6 @@ def fill_trash(s3):
     s3.put_object(Bucket=BUCKET, Key="shared", Body=LARGE["z/0"])
     assert refuses(s3, "logs") == "BucketNotEmpty"
     dfsctl("rm -r dfs://logs/z/")
-    dfsctl("bucket rm logs", code=4)
     assert status()["chunks"] == len(LARGE)
 
 
@@ -52,6 +51,7 @@ def in_one_request():
     before, began = status(), datetime.now(UTC).isoformat()
     leader = servers()[before["leader"]]
     s3.delete_bucket(Bucket="logs")
+    dfsctl("bucket purge logs")
     s3.create_bucket(Bucket="logs")
     s3.put_object(Bucket="logs", Key="z/1", Body=LARGE["z/1"])
     # Each page of the purge is an entry of the log.

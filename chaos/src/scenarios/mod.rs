@@ -411,6 +411,7 @@ pub const SCENARIOS: &[Scenario] = &[
     serve::CSI_PROVISIONER,
     serve::BENCH_CLUSTER,
     serve::EMPTIED_BUCKET,
+    serve::DELETED_BUCKETS,
     tutorial::TUTORIAL,
     typed_values::TYPED_VALUES,
     prove::PROVE,

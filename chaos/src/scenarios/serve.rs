@@ -194,12 +194,20 @@ pub const CSI_PROVISIONER: Scenario = Scenario {
 
 pub const EMPTIED_BUCKET: Scenario = Scenario {
     name: "emptied-bucket",
-    about: "A bucket with a large trash is deleted in one request and made again at once. The leader is killed during the purge, \
+    about: "A bucket with a large trash is deleted in one request, purged, and made again at once. The leader is killed during the purge, \
             and all chunks go that no other bucket has.",
     run: |_| {
         let files = amount("CHAOS_DELETED_FILES", 3000, 100_000);
         run_script_with("emptied_bucket.py", &[("CHAOS_DELETED_FILES", files.to_string())])
     },
+    ..Scenario::DEFAULT
+};
+
+pub const DELETED_BUCKETS: Scenario = Scenario {
+    name: "deleted-buckets",
+    about: "A bucket that S3 deletes is restored with its trash, and only its owner or an administrator purges it. Lifecycle \
+            rules keep what they promise, and their files are read exactly or refused.",
+    run: |_| run_script_with("deleted_buckets.py", &[]),
     ..Scenario::DEFAULT
 };
 

@@ -157,6 +157,8 @@ mod allowance_tests;
 #[cfg(test)]
 mod compression_tests;
 #[cfg(test)]
+mod deleted_bucket_tests;
+#[cfg(test)]
 mod edit_level_tests;
 #[cfg(test)]
 mod edit_tests;
