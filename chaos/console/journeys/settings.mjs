@@ -257,6 +257,24 @@ await journey({
     await assert.rejects(api(ann, "GetBucket", { name: "old" }));
   },
 
+  async "a deleted bucket is restored with its trash"() {
+    await api(ann, "CreateBucket", { name: "regret" });
+    await putFiles("/regret/", { "last-copy.txt": "a" });
+    await dfsctl("rm", "dfs://regret/last-copy.txt");
+    await visit(ann, "settings/regret/");
+    await button(ann, "Delete bucket").click();
+    await submit(ann, "Delete", { Type: "regret" });
+    await sees(ann, "Deleted buckets");
+    await checkBoth(ann, "deleted-buckets");
+    await ann
+      .getByRole("row", { name: /regret/ })
+      .getByRole("button", { name: "Restore" })
+      .click();
+    await submit(ann, "Restore", { Name: "regained" });
+    await ann.waitForURL(/#\/trash\/regained\/$/);
+    await sees(ann, "last-copy.txt");
+  },
+
   async "an invited person chooses a password on a phone, and lands in the home bucket"() {
     await visit(admin, "users");
     await button(admin, "Add person").click();
@@ -269,7 +287,6 @@ await journey({
     await submit(admin, "Create link");
     const url = await takeInvitation();
     const dana = await newPage(replaced, { viewport: PHONE });
-    await choosePassword(dana, PASSWORD);
     await sees(dana, "ask your administrator for a new one");
     await Promise.all([dana.waitForEvent("load"), dana.goto(url)]);
     await choosePassword(dana, PASSWORD, "something else");
@@ -302,7 +319,6 @@ await journey({
     await submit(admin, "Revoke");
     await sees(row(admin, "erik"), "No password");
     await bob.goto(url);
-    await choosePassword(bob, PASSWORD);
     await sees(bob, "was withdrawn");
     await link(bob, "I have a password already").click();
     await button(bob, "Log out").waitFor();

@@ -11,6 +11,7 @@ import { field } from "../ui/forms.js";
 import { fileIcon } from "../ui/icons.js";
 import { formDialog } from "../ui/overlays.js";
 import { button, emptyState, meter, notice, pager, userText, whenLoaded } from "../ui/widgets.js";
+import { DeletedBuckets } from "./deleted-buckets.js";
 import { bucketName } from "./list/bucket-name.js";
 import { sharedFolders } from "./list/shared.js";
 import { SearchField } from "./list/toolbar.js";
@@ -119,5 +120,5 @@ export function Buckets({ query: { cursor } }) {
       <div class="list-title"><h1>All files</h1></div>
       ${h(SearchField, { path: "/" })}<div class="row">${create}</div>
     </header>`;
-  return [header, lists];
+  return [header, lists, mayCreate && h(DeletedBuckets, null)];
 }

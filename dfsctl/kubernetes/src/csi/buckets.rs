@@ -55,7 +55,7 @@ pub(super) async fn new_key(client: &Client, name: &str) -> Result<String, CliEr
     Ok(client.create_api_key(&options, "").await?.api_key)
 }
 
-/// Deletes no file: the cluster refuses a bucket that has any, also deleted ones that are kept.
+/// Deletes no file: the cluster refuses a bucket that has any, and keeps the trash of one that it deletes.
 pub(super) async fn delete_if_empty(client: &Client, name: &str) -> Result<(), CliError> {
     match ignoring(ErrorCode::BucketNotFound, client.delete_bucket(name).await) {
         Err(error) if error.code == ErrorCode::BucketNotEmpty => {

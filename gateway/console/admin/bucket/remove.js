@@ -8,7 +8,9 @@ export const askToDelete = (name) =>
   confirmByName({
     action: "Delete",
     name,
-    effect: "The bucket goes for good, with its settings, its sharing and its unfinished uploads.",
+    effect:
+      "Its sharing, its rules and its unfinished uploads end for good. If its trash has files, its owner can restore the " +
+      "bucket until they expire.",
     command: isAdmin() ? `dfsctl bucket rm ${name}` : "",
     async run() {
       const { deleteBucket } = await import("../../files/operations/delete-bucket.js");

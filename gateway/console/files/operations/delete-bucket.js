@@ -1,4 +1,4 @@
-// Deletes a bucket, and with the user's consent the trash that keeps it from going.
+// Deletes a bucket, and with the user's consent the past versions that keep it from going.
 import { call, hasCode } from "../../lib/api.js";
 import { errorText } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
@@ -10,7 +10,7 @@ import { runOperation } from "./run.js";
 
 /** Whether it is gone. It throws only before it opens its own dialog, so a form can show the error. @param {string} name */
 export async function deleteBucket(name) {
-  if (await deleteIfEmpty({ name })) return true;
+  if (await deleteIfEmpty(name)) return true;
   const path = `/${name}/`;
   const { entries, position } = await firstPage(path);
   if (entries.length) throw new Error("this bucket still has files: move or delete them first");
@@ -19,16 +19,13 @@ export async function deleteBucket(name) {
       deleted for good. This cannot be undone.</p>`;
   if (!(await confirm(`Empty the trash of ${name}?`, "Empty trash and delete", effect))) return false;
   try {
-    if (!(await deleteIfEmpty({ name, purgeTrash: true, unchangedSince: position }))) {
-      // File by file: past versions and delete markers, and any trash below feature level 12.
-      const { isComplete } = await runOperation({
-        title: `Emptying the trash of ${name}`,
-        verb: "deleted for good",
-        items: [{ method: "PurgeTrash", request: { path, position, withMoved: true } }],
-      });
-      if (!isComplete) return false;
-      await call("DeleteBucket", { name });
-    }
+    const { isComplete } = await runOperation({
+      title: `Emptying the trash of ${name}`,
+      verb: "deleted for good",
+      items: [{ method: "PurgeTrash", request: { path, position, withMoved: true } }],
+    });
+    if (!isComplete) return false;
+    await call("DeleteBucket", { name });
     toast(`Bucket ${name} deleted`);
     return true;
   } catch (error) {
@@ -38,10 +35,10 @@ export async function deleteBucket(name) {
   }
 }
 
-/** False if the bucket is not empty. @param {Partial<dfs.DeleteBucketRequest>} request */
-async function deleteIfEmpty(request) {
+/** False if the bucket is not empty. @param {string} name */
+async function deleteIfEmpty(name) {
   try {
-    await call("DeleteBucket", request);
+    await call("DeleteBucket", { name });
     return true;
   } catch (error) {
     if (!hasCode(error, "bucket_not_empty")) throw error;

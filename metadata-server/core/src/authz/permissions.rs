@@ -190,7 +190,7 @@ fn rules_allow(
 }
 
 /// Only the caller's actions in the whole bucket allow this, because what a policy allows or forbids depends on the key. An IAM policy
-/// that allows deleting the bucket allows this too: S3 does not show the trash, so it must not be in the way.
+/// that allows deleting the bucket allows this too, but from feature level 13 on apply also wants the owner or an administrator.
 pub(super) fn purge_trash(
     kv: &dyn KvRead,
     viewer: &Viewer,
