@@ -62,7 +62,7 @@ remedies! {
     RenewCertificate = "renew_certificate", "run `dfsctl pki renew` on its machine";
     RaiseFeatureLevel = "raise_feature_level", "`dfsctl cluster feature-level raise`; there is no way back from that";
     LowerCopies = "lower_copies", "`dfsctl bucket set BUCKET --copies {0}`", if FewerCopiesSuffice;
-    PurgeTrash = "purge_trash", "free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`", if TrashUnwanted;
+    PurgeTrash = "purge_trash", "free space with `dfsctl rm -r --purge --only-deleted dfs://BUCKET/`, or purge the buckets that `dfsctl bucket ls --deleted` lists", if TrashUnwanted;
     ScheduleBackup = "schedule_backup", "schedule a backup to another disk or machine with `dfsctl cluster backup-schedule add`";
     RunBackup = "run_backup",
         "read its log (`journalctl -u dfs-backup@{0}`, or that of your cron job), and run it again (`systemctl start dfs-backup@{0}`)";
