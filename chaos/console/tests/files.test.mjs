@@ -25,14 +25,18 @@ test("text is decoded as editors on Windows and Unix write it", () => {
     [Buffer.from(`\ufeff${text}`), "utf-8"],
     [Buffer.from(`\ufeff${text}`, "utf16le"), "utf-16le"],
     [Buffer.from(`\ufeff${text}`, "utf16le").swap16(), "utf-16be"],
-    [Buffer.from(text, "utf16le"), "utf-16le"],
     [Buffer.from(text, "latin1"), "windows-1252"],
   ]) {
     assert.deepEqual(decodeText(bytes), { text, encoding });
   }
   assert.equal(decodeText(Uint8Array.of(0x35, 0x80)).text, "5€");
-  assert.equal(decodeText(Buffer.from("\x1b$BF|K\\\x1b(B")).text, "日本");
   assert.equal(decodeText(new Uint8Array()).text, "");
+});
+
+test("the reader can choose an encoding that nothing in the file names", () => {
+  assert.equal(decodeText(Buffer.from("Köln", "utf16le"), false, "utf-16le").text, "Köln");
+  assert.equal(decodeText(Buffer.from("\x1b$BF|K\\\x1b(B"), false, "iso-2022-jp").text, "日本");
+  assert.equal(decodeText(Buffer.from("Köln", "latin1"), false, "utf-8").text, "K\ufffdln");
 });
 
 test("a head that ends inside of a character is still UTF-8", () => {

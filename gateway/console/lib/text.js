@@ -4,25 +4,11 @@
 // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what it looks for
 const BINARY = /[^\P{Cc}\t\n\v\f\r\cZ\x1b\u007f-\u009f]/u;
 
-/** @param {Uint8Array} bytes */
-function utf16Of(bytes) {
-  if (bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
-  if (bytes[0] === 0xfe && bytes[1] === 0xff) return "utf-16be";
-  // Without a byte order mark, only Latin text gives itself away: every other byte is zero.
-  const head = bytes.subarray(0, 512);
-  const [even, odd] = [0, 1].map((side) => head.filter((byte, index) => !byte && index % 2 === side).length);
-  if (!even && odd > head.length / 4) return "utf-16le";
-  return !odd && even > head.length / 4 ? "utf-16be" : null;
-}
-
-/** ISO-2022-JP is valid UTF-8 too, but only it has the escape to JIS X 0208. @param {Uint8Array} bytes */
-const jisOf = (bytes) =>
-  bytes.some((byte, index) => byte === 0x1b && bytes[index + 1] === 0x24 && bytes[index + 2] === 0x42)
-    ? ["iso-2022-jp"]
-    : [];
-
-/** What a reader can choose for text that is not Unicode. The first is the guess. @type {[encoding: string, label: string][]} */
-export const LEGACY_ENCODINGS = [
+/** What a reader can choose. @type {[encoding: string, label: string][]} */
+export const ENCODINGS = [
+  ["utf-8", "Unicode (UTF-8)"],
+  ["utf-16le", "Unicode (UTF-16)"],
+  ["utf-16be", "Unicode (UTF-16, big-endian)"],
   ["windows-1252", "Western European (Windows-1252)"],
   ["windows-1250", "Central European (Windows-1250)"],
   ["iso-8859-2", "Central European (ISO 8859-2)"],
@@ -38,27 +24,27 @@ export const LEGACY_ENCODINGS = [
   ["windows-1258", "Vietnamese (Windows-1258)"],
   ["shift_jis", "Japanese (Shift JIS)"],
   ["euc-jp", "Japanese (EUC-JP)"],
+  ["iso-2022-jp", "Japanese (ISO-2022-JP)"],
   ["gb18030", "Chinese, simplified (GB 18030)"],
   ["big5", "Chinese, traditional (Big5)"],
   ["euc-kr", "Korean (EUC-KR)"],
   ["macintosh", "Western European (Mac)"],
-  ["utf-8", "Damaged Unicode (UTF-8)"],
 ];
 
 /**
- * Null: it is no text. The text has no byte order mark. Only UTF-8 can be written back as it was.
+ * Null: it is no text in this encoding. The text has no byte order mark.
  * @param {Uint8Array} bytes
  * @param {boolean} isHead Whether the file goes on, so that its last character may be cut.
+ * @param {string} [chosen] Without it, the encoding is that of the byte order mark, or UTF-8 if that fits, or Windows-1252.
+ * @returns {{text: string, encoding: string} | null}
  */
-export function decodeText(bytes, isHead = false) {
-  const utf16 = utf16Of(bytes);
-  for (const encoding of utf16 ? [utf16] : [...jisOf(bytes), "utf-8", LEGACY_ENCODINGS[0][0]]) {
-    try {
-      const text = new TextDecoder(encoding, { fatal: true }).decode(bytes, { stream: isHead });
-      return BINARY.test(text) ? null : { text, encoding };
-    } catch {
-      // It is not in this encoding.
-    }
+export function decodeText(bytes, isHead = false, chosen = undefined) {
+  const marked = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.subarray(0, 2).join()];
+  const encoding = chosen ?? marked ?? "utf-8";
+  try {
+    const text = new TextDecoder(encoding, { fatal: !chosen && !marked }).decode(bytes, { stream: isHead });
+    return BINARY.test(text) ? null : { text, encoding };
+  } catch {
+    return decodeText(bytes, isHead, "windows-1252");
   }
-  return null;
 }

@@ -3,7 +3,7 @@ import { h } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { bytes, shown } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
-import { decodeText, LEGACY_ENCODINGS } from "../../lib/text.js";
+import { decodeText, ENCODINGS } from "../../lib/text.js";
 import { lazy } from "../../ui/lazy.js";
 import { skeleton } from "../../ui/widgets.js";
 import { formatOf, MAX_TEXT_BYTES } from "./formats.js";
@@ -27,7 +27,7 @@ export function TextDocument({ name, text, note, tools }) {
     </div>`;
 }
 
-/** Null: it is no text. @param {PreviewProps} props @param {AbortSignal} signal */
+/** @param {PreviewProps} props @param {AbortSignal} signal */
 async function read({ entry, source, url }, signal) {
   const size = Number(entry.info?.size ?? Infinity);
   // Also for a small file, which may have grown since it was listed.
@@ -40,39 +40,41 @@ async function read({ entry, source, url }, signal) {
   }
   const isHead = total > limit;
   const content = new Uint8Array(await response.arrayBuffer());
-  const decoded = decodeText(content, isHead);
   const note = isHead && `This is the first ${bytes(limit)} of ${bytes(total)}. Download the file to see all of it.`;
-  return decoded && { ...decoded, content, note };
+  return { content, note };
 }
 
-/** @param {{name: string, file: NonNullable<Awaited<ReturnType<typeof read>>>}} props */
-function DecodedText({ name, file }) {
-  const { content, note } = file;
-  const [encoding, setEncoding] = useState(file.encoding);
-  const text = useMemo(() => {
-    const all =
-      encoding === file.encoding ? file.text : new TextDecoder(encoding).decode(content, { stream: Boolean(note) });
-    // Half a line could be taken for a whole one: 12 for 12,400.
-    return (note && all.slice(0, all.lastIndexOf("\n") + 1)) || all;
-  }, [file, encoding]);
+/** @param {PreviewProps & Awaited<ReturnType<typeof read>>} props */
+function DecodedText({ content, note, ...props }) {
+  const [chosen, choose] = useState(/** @type {string | undefined} */ (undefined));
+  const decoded = useMemo(() => decodeText(content, Boolean(note), chosen), [content, chosen]);
   /** @param {{target: HTMLSelectElement}} event */
-  const onChange = ({ target }) => setEncoding(target.value);
+  const onChange = ({ target }) => choose(target.value);
+  const choice = html`
+    <select aria-label="Encoding" value=${chosen ?? decoded?.encoding ?? "utf-8"} onChange=${onChange}>
+      ${ENCODINGS.map(([value, label]) => html`<option value=${value}>${label}</option>`)}
+    </select>`;
+  if (!decoded)
+    return withoutPreview(
+      props,
+      "No preview",
+      "If this file is text, choose its encoding. Otherwise download it.",
+      choice,
+    );
+  const { text: all, encoding } = decoded;
+  // ISO-2022-JP is valid UTF-8 too, with escapes.
+  const isInDoubt = chosen || encoding === "windows-1252" || all.includes("\x1b");
   const tools =
-    file.encoding === LEGACY_ENCODINGS[0][0] &&
-    html`
-      <p class="document-note document-encoding">
-        This file does not name its encoding. If letters look wrong, choose another.
-        <select aria-label="Encoding" value=${encoding} onChange=${onChange}>
-          ${LEGACY_ENCODINGS.map(([value, label]) => html`<option value=${value}>${label}</option>`)}
-        </select>
-      </p>`;
-  return h(TextDocument, { name, text, note, tools });
+    isInDoubt &&
+    html`<p class="document-note document-encoding">This file does not name its encoding. If letters look wrong, choose another.${choice}</p>`;
+  // Half a line could be taken for a whole one: 12 for 12,400.
+  const text = (note && all.slice(0, all.lastIndexOf("\n") + 1)) || all;
+  return h(TextDocument, { name: props.entry.name, text, note, tools });
 }
 
 /** @param {PreviewProps} props */
 export function TextPreview(props) {
   const { data, error, retry } = useContent((signal) => read(props, signal));
   if (error) return notLoaded(props, error, retry);
-  if (data === null) return withoutPreview(props, "No preview", "This kind of file opens in a program on your device.");
-  return data ? h(DecodedText, { name: props.entry.name, file: data }) : skeleton();
+  return data ? h(DecodedText, { ...props, ...data }) : skeleton();
 }
