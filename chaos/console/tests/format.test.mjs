@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { inConsole } from "../../../gateway/console/cluster/remedies.js";
 import { storableLines } from "../../../gateway/console/cluster/storable.js";
 import { ApiError, account } from "../../../gateway/console/lib/api.js";
-import { errorText, exactDuration, shown } from "../../../gateway/console/lib/format.js";
+import { errorText, exactDuration, inUnits, shown } from "../../../gateway/console/lib/format.js";
 
 function textFor(role, ...error) {
   account.set({ role });
@@ -77,4 +77,12 @@ test("the space that is left is told in files, and only if the leader has sent i
     "About 1 GiB of files fit with 3 copies",
     "About 2 GiB of files fit with erasure code 4+2, which could be the default",
   ]);
+});
+
+test("an amount reopens as it was typed, and saves as it was stored", () => {
+  for (const unit of [2 ** 30, 86_400_000]) {
+    for (const typed of [0, 0.01, 0.3, 1.005, 7, 123_456.789])
+      assert.equal(inUnits(Math.round(typed * unit), unit), typed);
+    for (const stored of [1, 1000, 3_600_000, 1e12 + 1]) assert.equal(Math.round(inUnits(stored, unit) * unit), stored);
+  }
 });

@@ -25,13 +25,6 @@ export const textArea = (label, name, text, attributes, hint) => html`
     ${hint && html`<small>${hint}</small>`}
   </label>`;
 
-/** @param {string} text */
-export const linesOf = (text) =>
-  text
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
-
 /** @typedef {{choices: string[], chosen?: string[], placeholder?: string, hint?: string}} NamesOptions */
 
 /** @param {NamesOptions & {label: string, name: string}} props */

@@ -1,6 +1,6 @@
 // Who may create links, and what a link must have. A bucket and the cluster each have such a policy, and both hold.
 import { save } from "../lib/api.js";
-import { DAY_MS, exactDuration } from "../lib/format.js";
+import { DAY_MS, exactDuration, inUnits } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { field, select } from "../ui/forms.js";
 import { formDialog } from "../ui/overlays.js";
@@ -29,7 +29,7 @@ function edit(bucket, seen) {
     min: 0.01,
     step: "any",
     placeholder: "No limit",
-    defaultValue: Number(maxLifetimeMs) / DAY_MS || "",
+    defaultValue: inUnits(maxLifetimeMs, DAY_MS) || "",
   };
   formDialog(`Rules for links in ${bucket || "all buckets"}`, {
     action: "Save",

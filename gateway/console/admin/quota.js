@@ -1,6 +1,6 @@
 // Usage and quotas, of buckets and of users.
 import { save } from "../lib/api.js";
-import { bytes } from "../lib/format.js";
+import { bytes, inUnits } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { field } from "../ui/forms.js";
 import { formDialog } from "../ui/overlays.js";
@@ -22,8 +22,8 @@ export function editQuota(target, seen) {
   formDialog(`Quota of ${target.bucket ?? target.user}`, {
     action: "Save",
     fields: [
-      field("Size in GiB", "size", { ...number, step: "any", defaultValue: quota?.bytes && Number(quota.bytes) / GIB }),
-      field("Number of files", "files", { ...number, defaultValue: quota?.files }),
+      field("Size in GiB", "size", { ...number, step: "any", defaultValue: quota?.bytes && inUnits(quota.bytes, GIB) }),
+      field("Number of files", "files", { ...number, max: Number.MAX_SAFE_INTEGER, defaultValue: quota?.files }),
     ],
     submit({ size, files }) {
       const limits = {

@@ -25,6 +25,13 @@ export function bytes(value) {
   return power ? `${Number((Number(value) / 1024 ** power).toFixed(1))} ${" KMGTP"[power]}iB` : `${value} B`;
 }
 
+/** For a field: the shortest number of units that rounds to this whole amount again. @param {Numeric} amount @param {number} unit */
+export function inUnits(amount, unit) {
+  const exact = Number(amount) / unit;
+  const rounded = Array.from({ length: 16 }, (_, decimals) => Number(exact.toFixed(decimals)));
+  return rounded.find((number) => Math.round(number * unit) === Number(amount)) ?? exact;
+}
+
 /** @param {Numeric} ms */
 export function duration(ms) {
   const units = Object.entries({ day: DAY_MS, hour: 3_600_000, minute: 60_000 });

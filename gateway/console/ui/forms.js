@@ -21,6 +21,8 @@ import { button, notice } from "./widgets.js";
 
 /** Room for the buttons, and for the navigation that covers the edge of a phone's screen. */
 const ERROR_MARGIN = "72px";
+/** It fits into 32 bits, and as days or GiB into 64. So the server can read it, and name its own limit. */
+export const MAX_NUMBER = 1_000_000_000;
 
 /** @param {FormOptions} options */
 function Form({ action, fields, submit, cancel, danger, inline }) {
@@ -69,7 +71,8 @@ export const sharedConsent = (required = true) =>
 /** @type {(label: string, name: string, attributes?: Record<string, unknown>, hint?: string) => Children} */
 export const field = (label, name, attributes, hint) => html`
   <label class="field">
-    <span>${label}</span><input name=${name} autocomplete="off" autocapitalize="none" ...${attributes} />
+    <span>${label}</span><input name=${name} autocomplete="off" autocapitalize="none"
+      max=${attributes?.type === "number" ? MAX_NUMBER : undefined} ...${attributes} />
     ${hint && html`<small>${hint}</small>`}
   </label>`;
 

@@ -5,7 +5,7 @@ import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
 import { field } from "../../ui/forms.js";
 import { userText } from "../../ui/widgets.js";
-import { checkbox, fieldset, linesOf, textArea } from "../fields.js";
+import { checkbox, fieldset, textArea } from "../fields.js";
 import { rulesCard } from "./rules.js";
 
 const METHODS = ["GET", "HEAD", "PUT", "POST", "DELETE"];
@@ -23,15 +23,26 @@ function fields({ origins, methods, headers, exposed, maxAgeS }) {
   ];
 }
 
+/** Neither an origin nor the name of a header has a comma or a space. @param {string} text */
+const listOf = (text) => text.split(/[\s,;]+/).filter(Boolean);
+
+/** As a browser sends it: in lower case and Punycode, and without a default port. @param {string} typed */
+function originOf(typed) {
+  const url = typed.includes("*") ? null : URL.parse(typed);
+  if (url && url.href === `${url.origin}/`) return url.origin;
+  const origin = typed.toLowerCase().replace(/\/$/, "");
+  return origin.replace(origin.startsWith("http:") ? /:80$/ : /:443$/, "");
+}
+
 /** @param {Record<string, string>} values @param {dfs.CorsRule} old */
 function build(values, old) {
   const methods = [...new Set([...old.methods, ...METHODS])].filter((method) => values[method]);
-  const origins = linesOf(values.origins);
+  const origins = listOf(values.origins).map(originOf);
   // Such a rule would be stored, and never match.
   const wrong = origins.find((origin) => !old.origins.includes(origin) && !/^([^/]+:\/\/|(?=\*))[^/\s]+$/.test(origin));
   if (wrong) throw new Error(`“${wrong}” is no origin: write it as https://app.example.com, without a path`);
   const maxAgeS = values.maxAgeS ? Number(values.maxAgeS) : undefined;
-  return { ...old, origins, methods, headers: linesOf(values.headers), exposed: linesOf(values.exposed), maxAgeS };
+  return { ...old, origins, methods, headers: listOf(values.headers), exposed: listOf(values.exposed), maxAgeS };
 }
 
 /** @param {{bucket: dfs.Bucket}} props */

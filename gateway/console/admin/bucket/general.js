@@ -1,6 +1,16 @@
 // Redundancy, history and usage of a bucket.
 import { call, isAdmin, save } from "../../lib/api.js";
-import { bytes, count, DAY_MS, exactDuration, plural, policyName, sentenceCase, shown } from "../../lib/format.js";
+import {
+  bytes,
+  count,
+  DAY_MS,
+  exactDuration,
+  inUnits,
+  plural,
+  policyName,
+  sentenceCase,
+  shown,
+} from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { field, select } from "../../ui/forms.js";
 import { formDialog } from "../../ui/overlays.js";
@@ -22,7 +32,7 @@ const VERSIONING = {
 function editHistory(bucket) {
   const { name, keepMs, versioning, objectLock } = bucket;
   const other = versioning === "VERSIONING_ON" ? "VERSIONING_SUSPENDED" : "VERSIONING_ON";
-  const days = { type: "number", min: 0, step: "any", required: true, defaultValue: Number(keepMs) / DAY_MS };
+  const days = { type: "number", min: 0, step: "any", required: true, defaultValue: inUnits(keepMs, DAY_MS) };
   /** @param {string} days */
   const inMs = (days) => Math.round(Number(days) * DAY_MS);
   reviewDialog(`Trash and versions of ${name}`, {

@@ -3,7 +3,7 @@ import { call, save } from "../../lib/api.js";
 import { exactDuration } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
 import { useLoad } from "../../lib/state.js";
-import { field } from "../../ui/forms.js";
+import { field, MAX_NUMBER } from "../../ui/forms.js";
 import { badge, notice, userText } from "../../ui/widgets.js";
 import { checkbox } from "../fields.js";
 import { prefixPicker } from "./prefix.js";
@@ -35,7 +35,7 @@ function fields(bucket, rule) {
   const number = (label, name, unit = "days") => html`
     <label class="admin-number">
       <span>${label}</span>
-      <input name=${name} type="number" min="1" placeholder="–" defaultValue=${rule[name] || ""} />
+      <input name=${name} type="number" min="1" max=${MAX_NUMBER} placeholder="–" defaultValue=${rule[name] || ""} />
       <span class="muted">${unit}</span>
     </label>`;
   const { largerThan, smallerThan, tags, expireUnixMs, expireDeleteMarkers } = rule;
