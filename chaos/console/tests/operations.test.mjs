@@ -62,10 +62,13 @@ test("a number stands before the extension", async () => {
   assert.equal(folded("/b/Cafe\u0301/"), folded("/b/caf\u00e9"));
 });
 
-test("the rate follows the last seconds, and falls in a stall", () => {
+test("the rate follows the last seconds, and ends in a stall", () => {
   const rate = new Rate(0);
   assert.equal(rate.bytesPerSecond(10), 0);
   for (let second = 1; second <= 120; second++) rate.add(second <= 60 ? 1000 : 10, second * 1000);
   assert.equal(rate.bytesPerSecond(120_000), 10);
-  assert(rate.bytesPerSecond(150_000) < 5);
+  assert.equal(rate.bytesPerSecond(126_000), 0);
+  const slow = new Rate(0);
+  for (let minute = 1; minute <= 5; minute++) slow.add(6000, minute * 60_000);
+  assert(slow.bytesPerSecond(359_000) > 50);
 });

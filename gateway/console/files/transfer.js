@@ -38,19 +38,28 @@ export function setPaused(paused) {
   [pausing, resumed] = [new AbortController(), Promise.withResolvers()];
 }
 
+/** The requests whose last try has failed. @type {Set<unknown>} */
+const failing = new Set();
+export const isFailing = () => failing.size > 0;
+
 /** @template T @param {AbortSignal} canceled @param {(signal: AbortSignal) => Promise<T>} work */
 async function retrying(canceled, work) {
-  for (let tries = 1; ; ) {
-    while (isPaused()) await resumed.promise;
-    canceled.throwIfAborted();
-    const paused = pausing.signal;
-    try {
-      return await work(AbortSignal.any([canceled, paused]));
-    } catch (error) {
-      if (paused.aborted) continue;
-      if (tries === MAX_TRIES || !isTransient(error)) throw error;
-      await sleep(Math.min(5000, 500 * tries++));
+  try {
+    for (let tries = 1; ; ) {
+      while (isPaused()) await resumed.promise;
+      canceled.throwIfAborted();
+      const paused = pausing.signal;
+      try {
+        return await work(AbortSignal.any([canceled, paused]));
+      } catch (error) {
+        if (paused.aborted) continue;
+        if (tries === MAX_TRIES || !isTransient(error)) throw error;
+        failing.add(work);
+        await sleep(Math.min(5000, 500 * tries++));
+      }
     }
+  } finally {
+    failing.delete(work);
   }
 }
 

@@ -1,34 +1,31 @@
 // What the user sees of uploads: those of this tab, and those that were left unfinished.
 import { h } from "preact";
-import { useEffect, useState } from "preact/hooks";
 import { account, call } from "../lib/api.js";
 import { bytes, date, duration, plural } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { bucketOf, keyOf, nameOf, parentOf } from "../lib/route.js";
-import { useLoad, useStore } from "../lib/state.js";
+import { useLoad, useStore, useTick } from "../lib/state.js";
 import { closeDialog, openDialog, report } from "../ui/overlays.js";
 import { button, iconButton, meter, notice, userText } from "../ui/widgets.js";
 import { termsOf } from "./operations/lookup.js";
 import { problemList } from "./operations/problems.js";
 import { trayTitle } from "./operations/title.js";
-import { isPaused, resumeKey } from "./transfer.js";
+import { isFailing, isPaused, resumeKey } from "./transfer.js";
 import { clearUploads, enqueue, pauseUploads, resolveConflicts, uploads } from "./uploads.js";
 
 const MAX_SHOWN = 5;
 
 function Progress() {
   const { sentBytes, totalBytes, rate } = uploads.value;
-  const [, tick] = useState({});
-  useEffect(() => {
-    const timer = setInterval(() => tick({}), 1000);
-    return () => clearInterval(timer);
-  }, []);
-  const speed = isPaused() ? 0 : rate.bytesPerSecond(performance.now());
+  useTick();
+  const isCutOff = isFailing() && !isPaused();
+  const speed = isPaused() || isCutOff ? 0 : rate.bytesPerSecond(performance.now());
   const leftMs = Math.max(1000, ((totalBytes - sentBytes) / speed) * 1000);
   return html`
     ${meter("Uploaded", sentBytes, totalBytes)}
     <small class="upload-figures">
       ${bytes(sentBytes)} of ${bytes(totalBytes)}${speed > 0 && ` · ${bytes(speed)}/s · ${duration(leftMs)} left`}
+      ${isCutOff && " · The server cannot take it now. Trying again…"}
     </small>`;
 }
 

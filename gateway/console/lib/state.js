@@ -84,6 +84,15 @@ export function useLoad(load, keys, pollMs = 0) {
   return state.key === key ? state : {};
 }
 
+/** Draws again each second, for what changes with time alone. */
+export function useTick() {
+  const [, tick] = useState({});
+  useEffect(() => {
+    const timer = setInterval(() => tick({}), 1000);
+    return () => clearInterval(timer);
+  }, []);
+}
+
 /** @param {string} title */
 export function useTitle(title) {
   useEffect(() => {

@@ -2,7 +2,7 @@
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { bytes, count, duration, plural, shown, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { useStore, useTitle } from "../lib/state.js";
+import { useStore, useTick, useTitle } from "../lib/state.js";
 import { field } from "../ui/forms.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { badge, button, iconButton, meter, notice, pageHeader, userText } from "../ui/widgets.js";
@@ -103,6 +103,7 @@ function progress(all) {
 /** `ended` is the refusal with which the link has ended since. @param {{allowance: import("./link.js").Allowance, ended?: unknown}} props */
 export function Inbox({ allowance, ended }) {
   const all = useStore(uploads);
+  useTick();
   const sender = useRef(/** @type {HTMLInputElement | null} */ (null));
   const mayBegin = () => sender.current?.reportValidity() ?? true;
   /** @type {(files: File[], folders?: File[]) => void} */

@@ -1,4 +1,5 @@
 // The queue of an upload link. Files go one after another, because unfinished uploads reserve what the link has left.
+import { Rate } from "../files/operations/rate.js";
 import { bytes, errorText } from "../lib/format.js";
 import { reloadViews, Store, sleep } from "../lib/state.js";
 import { isRefusal, readFacts, urlOf } from "./link.js";
@@ -19,7 +20,6 @@ const MAX_NAME_BYTES = 255;
 const REFUSED_NAME = /^\.|[\p{Cc}/\\\u202a-\u202e\u2066-\u2069]/u;
 /** For status 429, after which nothing was stored. After other failures a repetition could store the file twice. */
 const BUSY_TRIES = 5;
-const RATE_WINDOW_MS = 5000;
 
 export const uploads = new Store(/** @type {Upload[]} */ ([]));
 let [isRunning, nextId] = [false, 0];
@@ -34,28 +34,16 @@ function update(upload, change) {
 /** @type {(upload: Upload, error: string, mayRetry?: boolean) => void} */
 const fail = (upload, error, mayRetry = false) => update(upload, { state: "failed", sent: 0, error, mayRetry });
 
-/** Of the last seconds: when, and how many bytes had left by then. @type {[number, number][]} */
-let samples = [];
-
-/** @param {number} more */
-function noteBytes(more) {
-  const now = performance.now();
-  samples.push([now, (samples.at(-1)?.[1] ?? 0) + more]);
-  while (samples.length > 2 && samples[1][0] < now - RATE_WINDOW_MS) samples.shift();
-}
-
-/** In bytes per second. 0: not known yet. */
-export function rate() {
-  const [first, last] = [samples[0], samples.at(-1)];
-  return last && last[0] - first[0] > 500 ? Math.round(((last[1] - first[1]) * 1000) / (last[0] - first[0])) : 0;
-}
+let speed = new Rate(0);
+/** In bytes per second. 0: not known. */
+export const rate = () => speed.bytesPerSecond(performance.now());
 
 /** Only XMLHttpRequest reports progress. Status 0: no response. @param {Upload} upload @returns {Promise<XMLHttpRequest>} */
 function put(upload) {
   const request = new XMLHttpRequest();
   request.open("PUT", urlOf(upload.name));
   request.upload.onprogress = ({ loaded }) => {
-    noteBytes(loaded - upload.sent);
+    speed.add(loaded - upload.sent, performance.now());
     update(upload, { sent: loaded });
   };
   update(upload, { sent: 0, abort: () => request.abort() });
@@ -98,7 +86,7 @@ async function send(upload) {
 async function run() {
   if (isRunning) return;
   isRunning = true;
-  samples = [[performance.now(), 0]];
+  speed = new Rate(performance.now());
   const waiting = () => uploads.value.filter(({ state }) => state === "waiting");
   for (let [upload] = waiting(); upload; [upload] = waiting()) {
     update(upload, { state: "sending", abort: undefined });

@@ -2,6 +2,7 @@
 
 const WINDOW_MS = 15_000;
 const MIN_SPAN_MS = 1000;
+const STALL_MS = 5000;
 
 export class Rate {
   /** The bytes that had arrived at these times. @type {{ms: number, bytes: number}[]} */
@@ -22,9 +23,12 @@ export class Rate {
     while (samples.length > 4 && nowMs - samples[1].ms > WINDOW_MS) samples.shift();
   }
 
-  /** 0 until it can be told. It falls while nothing arrives. @param {number} nowMs */
+  /** 0 until it can be told, and when nothing has arrived for unusually long. @param {number} nowMs */
   bytesPerSecond(nowMs) {
     const [{ ms, bytes }] = this.#samples;
+    const steps = this.#samples.length - 1;
+    const lastMs = this.#samples[steps].ms;
+    if (nowMs - lastMs > Math.max(STALL_MS, (3 * (lastMs - ms)) / Math.max(1, steps))) return 0;
     return nowMs - ms < MIN_SPAN_MS ? 0 : Math.round(((this.#bytes - bytes) * 1000) / (nowMs - ms));
   }
 }
