@@ -28,7 +28,7 @@ declare namespace dfs {
         allowShared?: boolean;
         details?: LinkDetails;
       },
-      { urlPath: string; expiresUnixMs: number },
+      { linkId: string; urlPath: string; expiresUnixMs: number },
     ];
     EndFolderLinks: [
       { path: string },

@@ -86,7 +86,7 @@ export async function loadLinks(depth = 1, path = undefined) {
     ...own.links,
     ...all.filter(({ user, ended, suspended }) => user !== account.value?.name && (!ended || suspended)),
   ];
-  links.sort((one, other) => Number(other.position) - Number(one.position));
+  links.sort((one, other) => Number(other.createdUnixMs) - Number(one.createdUnixMs));
   return { links, terms: own.newLinks, gaps: survey.gaps };
 }
 

@@ -1,7 +1,7 @@
 // Links that give files, and links that take them.
 import { useLayoutEffect, useRef } from "preact/hooks";
 import { checkbox } from "../admin/fields.js";
-import { account, call, options } from "../lib/api.js";
+import { call, options } from "../lib/api.js";
 import { bytes, date } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { nameOf } from "../lib/route.js";
@@ -17,12 +17,12 @@ import { expiry, labelField, lifetimeMs, linkParts } from "./link-row.js";
 
 /** @import { Store } from "../lib/state.js" */
 /** @import { Item } from "./items.js" */
-/** The server keeps no secret, so the dialog does while it is open. @typedef {{url: string, expiresUnixMs: number}} NewLink */
+/** The server keeps no secret, so the dialog does while it is open. @typedef {{linkId: string, url: string, expiresUnixMs: number}} NewLink */
 
 const USUAL_DAYS = 7;
 const [MIB, GIB] = [2 ** 20, 2 ** 30];
 const UPLOAD_SIZES = [10 * MIB, 100 * MIB, GIB, 10 * GIB, 100 * GIB, 1024 * GIB];
-const WHOLE_NUMBER = { type: "number", min: 1, max: 1_000_000_000, inputmode: "numeric" };
+const WHOLE_NUMBER = { type: "number", min: 1, inputmode: "numeric" };
 
 /** @param {string} path */
 export const publicUrl = (path) => options.webUrl.replace(/\/+$/, "") + path;
@@ -93,7 +93,7 @@ function linkForm({ path, isUpload, mayWrite, made }, terms) {
       });
       if (mayWrite) await keepFolder(path);
       forgetLinks();
-      made.set({ url: publicUrl(link.urlPath), expiresUnixMs: link.expiresUnixMs });
+      made.set({ linkId: link.linkId, url: publicUrl(link.urlPath), expiresUnixMs: link.expiresUnixMs });
     },
   });
 }
@@ -160,10 +160,9 @@ export function Links(props) {
       html`<${MadeLink} link=${fresh} label=${isUpload ? "Upload link" : "Share link"} another=${() => made.set(null)} />`,
     whenLoaded(loaded, ({ links, terms, gaps }) => {
       const relevant = links.filter(isRelevant);
-      const newest = relevant.find((link) => link.path === path && link.user === account.value?.name);
       /** @param {dfs.LinkInfo} link @returns {Item} */
       const item = (link) => ({
-        ...linkParts(link, { manages, terms, onEnd: () => link === newest && made.set(null) }),
+        ...linkParts(link, { manages, terms, onEnd: () => link.linkId === made.value?.linkId && made.set(null) }),
         symbol: roundIcon(isUpload ? "inbox" : "link"),
         title:
           link.path === path
