@@ -8,9 +8,9 @@ import { reviewDialog } from "./review.js";
  * @param {string} title
  * @param {{group: string} | {policyName: string}} of
  * @param {dfs.PrincipalInfo[]} all
- * @param {import("./fields.js").NamesOptions & {label: string, chosen: string[]}} field
+ * @param {import("./fields.js").NamesOptions & {label: string, chosen: string[], notes?: import("../lib/html.js").Children}} field
  */
-export function editAssignees(title, of, all, { label, ...field }) {
+export function editAssignees(title, of, all, { label, notes, ...field }) {
   // The list comes in pages, each of another moment.
   const oldest = all.reduce((one, other) => (BigInt(other.position) < BigInt(one.position) ? other : one));
   /** @param {Record<string, string>} values */
@@ -21,7 +21,7 @@ export function editAssignees(title, of, all, { label, ...field }) {
   };
   reviewDialog(title, {
     action: "Save",
-    fields: namesField(label, "names", field),
+    fields: [notes, namesField(label, "names", field)],
     review: (values) => effectsOf({ setAssignees: change(values) }),
     submit: (values) => save("SetAssignees", change(values), oldest),
   });

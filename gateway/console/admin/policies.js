@@ -15,7 +15,15 @@ import { reviewDialog } from "./review.js";
 
 const EXAMPLE = {
   Version: "2012-10-17",
-  Statement: [{ Effect: "Allow", Action: ["s3:GetObject", "s3:PutObject"], Resource: "arn:aws:s3:::photos/uploads/*" }],
+  Statement: [
+    { Effect: "Allow", Action: ["s3:GetObject", "s3:PutObject"], Resource: "arn:aws:s3:::photos/uploads/*" },
+    {
+      Effect: "Allow",
+      Action: "s3:ListBucket",
+      Resource: "arn:aws:s3:::photos",
+      Condition: { StringLike: { "s3:prefix": "uploads/*" } },
+    },
+  ],
 };
 const MAX_HOLDERS_NAMED = 5;
 
@@ -89,9 +97,10 @@ function editPolicy(all, old) {
 }
 
 /** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
-const editHolders = ({ name, ownerName }, all) =>
+const editHolders = ({ name, ownerName, warnings }, all) =>
   editAssignees(`Who has ${name}`, { policyName: name }, all, {
     label: "Users and groups",
+    notes: warningNotices(warnings),
     choices: all.map((principal) => principal.name),
     chosen: holdersOf(name, all),
     placeholder: "Add a user or group",
@@ -110,14 +119,11 @@ const removePolicy = (policy) =>
 /** @param {dfs.IamPolicyInfo} policy @param {dfs.PrincipalInfo[]} all */
 function policyMenu(policy, all) {
   const { name } = policy;
-  const edit = () =>
-    call("GetIamPolicy", { name }).then(
-      (whole) => editPolicy(all, whole),
-      (error) => toast(errorText(error), true),
-    );
+  /** The list has neither documents nor warnings. @param {(whole: dfs.IamPolicyInfo) => void} open */
+  const withWhole = (open) => () => call("GetIamPolicy", { name }).then(open, (error) => toast(errorText(error), true));
   return menuButton(`Actions for the policy ${name}`, () => [
-    { label: "Edit", icon: "edit", act: edit },
-    { label: "Users and groups", icon: "users", act: () => editHolders(policy, all) },
+    { label: "Edit", icon: "edit", act: withWhole((whole) => editPolicy(all, whole)) },
+    { label: "Users and groups", icon: "users", act: withWhole((whole) => editHolders(whole, all)) },
     { label: "Remove", icon: "trash", danger: true, act: () => removePolicy(policy) },
   ]);
 }

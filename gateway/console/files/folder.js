@@ -8,11 +8,11 @@ import { bucketOf, href, keyOf, nameOf, parentOf, replaceRoute } from "../lib/ro
 import { useMarks } from "../sharing/marks.js";
 import { mayShare, openShare } from "../sharing/share.js";
 import { menuButton } from "../ui/menu.js";
-import { button, emptyState, pager, userText, whenLoaded } from "../ui/widgets.js";
+import { button, emptyState, pager, skeleton, userText, whenLoaded } from "../ui/widgets.js";
 import { download, newFile, newFolder } from "./actions.js";
 import { MAX_WHOLE, useContents } from "./list/contents.js";
 import { EntryList } from "./list/list.js";
-import { useRoot } from "./list/shared.js";
+import { useShared } from "./list/shared.js";
 import { LayoutSwitch, SearchField } from "./list/toolbar.js";
 import { breadcrumbs, entryOf, refusal } from "./listing.js";
 import { pickFiles, useDrop } from "./picking.js";
@@ -78,6 +78,16 @@ function missing(path, rights) {
   return emptyState("folder", "This folder does not exist", "It may have been renamed, moved or deleted.", ways);
 }
 
+/** For a folder that the user may not list. @param {string} path @param {string[]} shared */
+function waysBelow(path, shared) {
+  const below = shared.filter((folder) => folder !== path);
+  if (!below.length) return null;
+  const links = below.map(
+    (folder) => html`<a class="button" href=${href("files", folder)}>${userText(folder.slice(path.length, -1))}</a>`,
+  );
+  return emptyState("folder", "You can open only some folders here", "", html`<div class="row">${links}</div>`);
+}
+
 /** @param {string} path @param {dfs.Rights} rights @param {boolean} isEmptied */
 function empty(path, rights, isEmptied) {
   if (isEmptied)
@@ -98,14 +108,14 @@ export function Folder({ view, path: typed, query }) {
   const { cursor, after = "" } = query;
   const { entries, error, extent, hasKeys, nextCursor, rights: current } = useContents(path, { cursor, after });
   useLive(path);
-  const root = useRoot(path);
+  const { root, shared } = useShared(path);
   // The header stays while another page loads.
   const seen = useRef({ rights: current, hadKeys: false });
   seen.current = { rights: current ?? seen.current.rights, hadKeys: seen.current.hadKeys || hasKeys };
   const { rights, hadKeys } = seen.current;
   // A folder is only the beginning of its files' names. A bucket and a shared folder exist without any.
-  const isAbsent = entries && extent === "whole" && !hadKeys && keyOf(path) !== "" && path !== root;
-  const refused = refusal(error);
+  const isAbsent = entries && extent === "whole" && !hadKeys && keyOf(path) !== "" && !shared.includes(path);
+  const refused = refusal(error) && (root ? (waysBelow(path, shared) ?? refusal(error)) : skeleton());
   const isUsable = rights && !refused && !isAbsent;
   const marksOf = useMarks(path, isUsable ? rights : undefined);
   const isDragging = useDrop(path, Boolean(isUsable && rights.write));

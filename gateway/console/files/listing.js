@@ -1,6 +1,6 @@
 // Listings by cursor, so that a page costs the same in a folder of any size, and what the views of a bucket share.
 import { h } from "preact";
-import { call, hasCode } from "../lib/api.js";
+import { ApiError, call, hasCode } from "../lib/api.js";
 import { html } from "../lib/html.js";
 import { bucketOf, href, keyOf, nameOf, parentOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
@@ -74,6 +74,13 @@ export const breadcrumbs = (path, withOwn = false) => h(Breadcrumbs, { path, wit
 /** What stands in place of a folder that the user may not see. Undefined for other errors. @param {unknown} error */
 export function refusal(error) {
   const home = html`<a class="button" href="#/buckets">Go to your files</a>`;
+  if (error instanceof ApiError && error.reason === "outside_policy")
+    return emptyState(
+      "lock",
+      "Your policy does not let you list this folder",
+      "Ask an administrator to allow s3:ListBucket for it.",
+      home,
+    );
   if (hasCode(error, "permission_denied"))
     return emptyState("lock", "This folder is not shared with you", "Ask its owner for access.", home);
   if (hasCode(error, "bucket_not_found", "invalid_name"))

@@ -33,28 +33,37 @@ export async function allPlaces() {
   return { buckets, folders: shared.folders, paths, more: shared.more || Boolean(cursor) };
 }
 
-/** The shared folders in buckets that the user cannot list. A refused listing would say so too, but in the audit log. */
-async function readRoots() {
+/** `roots`: those in buckets that the user does not see. A refused listing would say so too, but in the audit log. */
+async function readShared() {
   const paths = (await sharedFolders()).folders.map(({ path }) => path);
-  if (!paths.length) return paths;
-  const listable = new Set((await call("ListBuckets", {})).buckets.map(({ name }) => name));
-  return paths.filter((path) => !listable.has(bucketOf(path)));
+  if (!paths.length) return { paths, roots: paths };
+  const seen = new Set((await call("ListBuckets", {})).buckets.map(({ name }) => name));
+  return { paths, roots: paths.filter((path) => !seen.has(bucketOf(path))) };
 }
 
-const known = new Store({ user: "", roots: /** @type {string[]} */ ([]) });
+const NONE = { paths: /** @type {string[]} */ ([]), roots: /** @type {string[]} */ ([]) };
+const known = new Store({ user: "", ...NONE });
 
-/** The highest folder at or above this path that the user can list. Undefined until that is known. @param {string} path */
-export function useRoot(path) {
-  const { user, roots } = useStore(known);
+/**
+ * `root`: the highest folder at or above this path that the user can open. Undefined until that is known.
+ * `shared`: the shared folders at or below the path.
+ * @param {string} path
+ */
+export function useShared(path) {
+  const { user, paths, roots } = useStore(known);
   const me = account.value?.name ?? "";
   useEffect(() => {
     if (isAdmin()) return;
-    readRoots()
-      .catch(() => (known.value.user === me ? known.value.roots : []))
-      .then((roots) => known.set({ user: me, roots }));
+    readShared()
+      .catch(() => (known.value.user === me ? known.value : NONE))
+      .then((found) => known.set({ ...found, user: me }));
   }, [path]);
   const bucket = `/${bucketOf(path)}/`;
-  if (isAdmin()) return bucket;
+  if (isAdmin() || user !== me) return { root: isAdmin() ? bucket : undefined, shared: NONE.paths };
   // They are sorted, so a folder comes before those in it.
-  return user === me ? (roots.find((root) => path.startsWith(root)) ?? bucket) : undefined;
+  const root = roots.find((root) => path.startsWith(root)) ?? bucket;
+  return { root, shared: paths.filter((folder) => folder.startsWith(path)) };
 }
+
+/** @param {string} path */
+export const useRoot = (path) => useShared(path).root;
