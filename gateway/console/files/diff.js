@@ -4,7 +4,9 @@ import { html } from "../lib/html.js";
 const TIMEOUT_MS = 2000;
 const CONTEXT_LINES = 3;
 const MAX_SHOWN_LINES = 2000;
-export const CONFLICT_MARK = "<<<<<<< yours\n";
+
+/** The lines that look like the marks of `merge`. @param {string} text */
+export const countMarks = (text) => text.match(/^(<{7} yours|={7}$|>{7} theirs)/gm)?.length ?? 0;
 
 /** @param {string} before @param {string} after */
 export async function diffView(before, after) {
@@ -52,7 +54,7 @@ export async function merge(...texts) {
     );
     if (own === old) merged += other;
     else if (other === old || other === own) merged += own;
-    else merged += `${CONFLICT_MARK}${ended(own)}=======\n${ended(other)}>>>>>>> theirs\n`;
+    else merged += `<<<<<<< yours\n${ended(own)}=======\n${ended(other)}>>>>>>> theirs\n`;
     merged += base[line] ?? "";
     starts = ends.map((end) => end + 1);
   }

@@ -26,7 +26,9 @@ import {
 } from "../ui/widgets.js";
 import { actionItems } from "./actions.js";
 import { Copies } from "./copies.js";
-import { drafts, Editor } from "./editor.js";
+import { adoptDraft, drafts, moveDraft, renamed, stat } from "./drafts.js";
+import { Editor } from "./editor.js";
+import { useRoot } from "./list/shared.js";
 import { breadcrumbs, entryOf } from "./listing.js";
 import { Media, readText } from "./preview.js";
 import { Versions } from "./versions.js";
@@ -63,12 +65,6 @@ const TYPE_NAMES = new Map([
   ["XLSX", "Excel spreadsheet"],
   ["PPTX", "PowerPoint presentation"],
 ]);
-
-/** @param {dfs.Sparse<dfs.FileSelector>} file */
-async function stat(file) {
-  const found = await call("Stat", { file }).catch(ignoring("not_found"));
-  return found?.deleted ? null : found;
-}
 
 /** @param {string} path @returns {Promise<Loaded>} */
 async function load(path) {
@@ -120,9 +116,7 @@ function Editable({ path, mayEdit, beginsEditing }) {
   const refusal =
     beginsEditing && notice("info", "Only UTF-8 text can be edited here. Download this file to change it.");
   return whenLoaded(useLoad(read, []), ({ file, text }) =>
-    draft || text !== null
-      ? h(Editor, { path, file, stored: text ?? "", mayEdit, beginsEditing })
-      : [refusal, preview(file)],
+    draft || text !== null ? h(Editor, { path, file, stored: text, mayEdit, beginsEditing }) : [refusal, preview(file)],
   );
 }
 
@@ -148,7 +142,7 @@ function buttons(file, rights, isEdited, enlarge) {
   return [
     mayShare(rights) && button("Share", () => openShare(entry, rights), { icon: "share" }),
     rights.read &&
-      html`<a class="button ${isEdited ? "" : "primary"}" href=${contentUrl(file.path)} download="">${icon("download")}Download</a>`,
+      html`<a class="button ${isEdited ? "" : "primary"}" href=${contentUrl(file.path)} target="_blank">${icon("download")}Download</a>`,
     rights.read && formatOf(file.path, file.contentType) !== "none" && iconButton("expand", "Open the viewer", enlarge),
     items().some(Boolean) && menuButton("More actions", items),
   ];
@@ -159,13 +153,17 @@ export function FileView({ path, query }) {
   const { tab, cursor, viewer, edit } = query;
   useLive(path);
   const isEdited = Boolean(useStore(drafts)[path]);
-  const fileId = useRef("");
-  /** The page follows a file that is renamed, unless it has a draft, which belongs to the name. @param {AbortSignal} signal */
+  const root = useRoot(path) ?? `/${bucketOf(path)}/`;
+  const seen = useRef(/** @type {dfs.FileInfo | null} */ (null));
+  /** The page follows a file that is renamed, with its draft. @param {AbortSignal} signal */
   const follow = async (signal) => {
     const found = await load(path);
-    const moved = !found.file && fileId.current && !drafts.value[path] && (await stat({ fileId: fileId.current }));
-    if (moved && moved.path !== path && !signal.aborted) replaceRoute(href("file", moved.path, query));
-    fileId.current = found.file?.fileId ?? "";
+    if (found.file) await adoptDraft(found.file);
+    const former = seen.current ?? drafts.value[path]?.file;
+    const moved = !found.file && former && (await renamed(former, root));
+    if (moved && moved.path !== path && !signal.aborted && moveDraft(path, moved.path))
+      replaceRoute(href("file", moved.path, query));
+    seen.current = found.file;
     return found;
   };
   const loaded = useLoad(follow, []);
