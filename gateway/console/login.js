@@ -1,17 +1,20 @@
 // Logging in, also by an invitation, and logging out.
 import { render } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { account, call, hasCode, ignoring, options, request, session } from "./lib/api.js";
 import { shown } from "./lib/format.js";
 import { html } from "./lib/html.js";
 import { href, replaceRoute } from "./lib/route.js";
 import { useTitle } from "./lib/state.js";
 import { field, form } from "./ui/forms.js";
-import { notice } from "./ui/widgets.js";
+import { notice, skeleton } from "./ui/widgets.js";
 
 const MIN_PASSWORD_LENGTH = 12;
 /** A cluster that works answers sooner, so nothing flickers. */
 const CONNECTING_MS = 1500;
 const RETRY_MS = 3000;
+const INVITATION = "invitation";
+const ENDED = "This link was used, has expired or was withdrawn: ask your administrator for a new one.";
 
 let formerUser = "";
 
@@ -29,6 +32,7 @@ export async function enter() {
   otherTabs.postMessage(user.principalId);
   if (formerUser && formerUser !== user.principalId) return location.reload();
   formerUser = user.principalId;
+  forgetInvitation();
   account.set(user);
 }
 
@@ -120,9 +124,30 @@ async function homeOf(user) {
   return own.length === 1 ? href("files", `/${own[0].name}/`) : href("buckets");
 }
 
+/** Takes the token out of the address bar and of the history. The tab keeps it, for a reload. */
+export function takeInvitation() {
+  if (location.hash.startsWith("#invite=")) {
+    sessionStorage.setItem(INVITATION, location.hash.slice(1));
+    replaceRoute("");
+  }
+  const link = new URLSearchParams(sessionStorage.getItem(INVITATION) ?? "");
+  return link.size && !location.hash ? { token: link.get("invite") ?? "", user: link.get("user") ?? "" } : null;
+}
+
+const forgetInvitation = () => sessionStorage.removeItem(INVITATION);
+
+/** Without a password the server only tests the token, and finds fault with the password if it is good. @param {string} user @param {string} token */
+const hasEnded = (user, token) =>
+  session("password", { user, password: "", invitation: token }).then(
+    () => false,
+    (error) => hasCode(error, "unauthenticated"),
+  );
+
 /** Both come from the link, so `user` may be any text. @param {{user: string, token: string}} props */
 export function Invitation({ user, token }) {
-  useTitle("Choose a password");
+  const [isOver, setOver] = useState(/** @type {boolean | undefined} */ (undefined));
+  useEffect(() => void hasEnded(user, token).then(setOver), []);
+  useTitle(isOver ? "Invitation" : "Choose a password");
   const choose = form({
     action: "Save and log in",
     fields: [
@@ -132,18 +157,19 @@ export function Invitation({ user, token }) {
     async submit(values) {
       await session("password", { user, password: newPasswordOf(values), invitation: token }).catch((error) => {
         if (!hasCode(error, "unauthenticated")) throw error;
-        throw new Error("this link was used, has expired or was withdrawn: ask your administrator for a new one");
+        throw new Error(ENDED);
       });
       replaceRoute(await homeOf(user));
       await enter();
     },
   });
+  const content = isOver
+    ? html`<h1>This invitation has ended</h1>${notice("warn", ENDED)}`
+    : html`<h1>Welcome to Distribute</h1><p class="muted">Choose a password for your account.</p>${choose}`;
   return html`
     <main class="login admin-login stack">
       <img src="/assets/logo.svg" alt="" width="44" height="44" />
-      <h1>Welcome to Distribute</h1>
-      <p class="muted">Choose a password for your account.</p>
-      ${choose}
-      <a href="/">I have a password already</a>
+      ${isOver === undefined ? skeleton() : content}
+      <a href="/" onClick=${forgetInvitation}>I have a password already</a>
     </main>`;
 }

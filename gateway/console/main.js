@@ -4,8 +4,9 @@ import { account, options, renew, session } from "./lib/api.js";
 import { errorText } from "./lib/format.js";
 import { replaceRoute } from "./lib/route.js";
 import { useStore } from "./lib/state.js";
-import { Invitation, Login, resumeSession } from "./login.js";
+import { Invitation, Login, resumeSession, takeInvitation } from "./login.js";
 import { Shell } from "./shell.js";
+import "./ui/single-clicks.js";
 
 /** Images and downloads cannot retry with a new token, so the cookie is kept fresh. A token lasts 15 minutes. */
 const RENEW_MS = 4 * 60_000;
@@ -20,14 +21,6 @@ async function finishLogin() {
     const { returnTo } = await session("finish-oidc", { callbackUrl: href.split("#")[0] });
     replaceRoute(new URL(returnTo, href).hash);
   }
-}
-
-/** Takes the token out of the address bar and of the history. */
-function takeInvitation() {
-  if (!location.hash.startsWith("#invite=")) return null;
-  const link = new URLSearchParams(location.hash.slice(1));
-  replaceRoute("");
-  return { token: link.get("invite") ?? "", user: link.get("user") ?? "" };
 }
 
 let invitation = takeInvitation();

@@ -9,7 +9,18 @@ import { compareNames } from "../lib/order.js";
 import { bucketOf, href, nameOf } from "../lib/route.js";
 import { useLoad } from "../lib/state.js";
 import { fileIcon, icon } from "../ui/icons.js";
-import { button, card, emptyState, iconButton, pageHeader, pager, table, userText, whenLoaded } from "../ui/widgets.js";
+import {
+  button,
+  card,
+  emptyState,
+  iconButton,
+  oneAtATime,
+  pageHeader,
+  pager,
+  table,
+  userText,
+  whenLoaded,
+} from "../ui/widgets.js";
 import { reportFailure } from "./actions.js";
 import { breadcrumbs, bucketTabs, entriesOf } from "./listing.js";
 import { list, retention } from "./operations/lookup.js";
@@ -122,7 +133,7 @@ function DeletedFiles({ path, entries, position, mayRestore, mayPurge }) {
     columns.push([
       "Actions",
       (entry) => html`
-        <button type="button" class="button quiet" aria-label="Restore ${shown(entry.name)}" onClick=${() => bringBack([entry])}>
+        <button type="button" class="button quiet" aria-label="Restore ${shown(entry.name)}" onClick=${oneAtATime(entry.path, () => bringBack([entry]))}>
           ${icon("restore")}Restore
         </button>`,
       "actions",

@@ -8,6 +8,7 @@ import { reloadViews, useLoad, useStore, useTitle } from "../lib/state.js";
 import { field, form } from "../ui/forms.js";
 import { icon } from "../ui/icons.js";
 import { lazy } from "../ui/lazy.js";
+import "../ui/single-clicks.js";
 import { button, notice, skeleton } from "../ui/widgets.js";
 import { isRefusal, Refusal, readPart, unlock } from "./link.js";
 import { follow, hrefOf, place } from "./place.js";

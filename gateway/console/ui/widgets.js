@@ -11,9 +11,25 @@ import { icon } from "./icons.js";
 /** Text that a user has chosen. @param {string} text */
 export const userText = (text) => html`<bdi>${shown(text)}</bdi>`;
 
+/** The buttons whose last press is still at work, each with the label that it had then. @type {WeakMap<EventTarget, string>} */
+const working = new WeakMap();
+
+/** For `onClick`: a press counts only when the one before it has ended. @param {string} label @param {() => unknown} act */
+export const oneAtATime =
+  (label, act) =>
+  async (/** @type {{currentTarget: EventTarget}} */ { currentTarget }) => {
+    if (working.get(currentTarget) === label) return;
+    working.set(currentTarget, label);
+    try {
+      await act();
+    } finally {
+      working.delete(currentTarget);
+    }
+  };
+
 /** @type {(label: string, act: () => unknown, look?: {icon?: IconName, kind?: string, disabled?: boolean}) => Children} */
 export const button = (label, act, look = {}) => html`
-  <button type="button" class="button ${look.kind ?? ""}" disabled=${look.disabled} onClick=${() => act()}>
+  <button type="button" class="button ${look.kind ?? ""}" disabled=${look.disabled} onClick=${oneAtATime(label, act)}>
     ${look.icon && icon(look.icon)}${label}
   </button>`;
 

@@ -25,9 +25,6 @@ const side = (path, { info }, label) => html`
     ${label}
   </li>`;
 
-/** A double click must not answer the next question too. @param {MouseEvent} event */
-const singleClicks = (event) => event.detail > 1 && event.stopPropagation();
-
 /** @param {{collision: Collision, more: number, terms: Terms, answer: (answer: Answer) => void}} props */
 function Question({ collision: { entry, to, other, kind }, more, terms, answer }) {
   const [isForAll, setForAll] = useState(false);
@@ -72,7 +69,7 @@ function Question({ collision: { entry, to, other, kind }, more, terms, answer }
         <input type="checkbox" checked=${isForAll} onChange=${() => setForAll(!isForAll)} />Apply to all (${others})
       </label>`
     }
-    <div class="row end" onClickCapture=${singleClicks}>
+    <div class="row end">
       ${button("Skip", choose("skip"))}
       ${kind !== "mixed" && button(kind === "file" ? "Replace" : "Merge", choose("join"), { kind: replaces && terms.isFinal ? "danger" : "" })}
       <button type="button" class="button primary" autofocus onClick=${choose("both")}>Keep both</button>
