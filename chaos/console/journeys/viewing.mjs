@@ -334,7 +334,7 @@ await journey({
     for (const [name, [, expected]] of Object.entries(files)) {
       const shown = await open(admin, "hostile", name);
       await (typeof expected === "string" ? sees(shown, expected) : expected());
-      const active = `.preview :is(script, iframe, object, embed, a:not([download], [href^="${bait}"]), img:not(.media > img))`;
+      const active = `.preview :is(script, iframe, object, embed, a:not(.preview-absent .button, [href^="${bait}"]), img:not(.media > img))`;
       assert.equal(await shown.locator(active).count(), 0, name);
     }
     await check(admin, "hostile");

@@ -76,7 +76,7 @@ const fileActions = ({ path, version, now }, at, { bucket, rights }) => [
     now !== "same" &&
     iconButton("restore", `Restore ${nameOf(path)}`, () => openRestore({ path, at, bucket, rights })),
   rights.read &&
-    html`<a class="icon-button" href=${contentUrl(path, version)} download="" title="Download this version" aria-label="Download ${shown(nameOf(path))}">
+    html`<a class="icon-button" href=${contentUrl(path, version)} target="_blank" title="Download this version" aria-label="Download ${shown(nameOf(path))}">
       ${icon("download")}
     </a>`,
 ];

@@ -52,7 +52,7 @@ function actions(file, current, mayRestore) {
       button("Compare", () => openDialog("Changes since this version", h(Comparison, { files: [file, current] }))),
     isOlder && mayRestore && button("Restore", restore),
     menuButton(`More for the version of ${saved}`, () => [
-      { label: "Download", icon: "download", link: { href: contentUrl(path, version), download: "" } },
+      { label: "Download", icon: "download", link: { href: contentUrl(path, version), target: "_blank" } },
       {
         label: "Show copies",
         icon: "disk",

@@ -6,7 +6,7 @@ import { html } from "../lib/html.js";
 import { useTitle } from "../lib/state.js";
 import { fileIcon, icon } from "../ui/icons.js";
 import { pageHeader, userText } from "../ui/widgets.js";
-import { downloadOf, fileEntry, sourceOf } from "./link.js";
+import { fileEntry, sourceOf } from "./link.js";
 import { expiry, sharedBy, summary } from "./terms.js";
 
 /** @param {{facts: import("./link.js").FileFacts}} props */
@@ -20,7 +20,7 @@ export function SharedFile({ facts }) {
     `Modified ${date(Date.parse(facts.file.updated_at))}`,
     expiry(facts),
   );
-  const download = html`<a class="button primary" ...${downloadOf(facts, entry.path)}>${icon("download")}Download</a>`;
+  const download = html`<a class="button primary" href=${source.download(entry)}>${icon("download")}Download</a>`;
   const limited = html`
     <div class="empty preview-absent">
       ${fileIcon(entry.name)}<strong>No preview</strong>

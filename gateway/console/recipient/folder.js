@@ -8,7 +8,7 @@ import { Store, useStore, useTitle } from "../lib/state.js";
 import { icon } from "../ui/icons.js";
 import { lazy } from "../ui/lazy.js";
 import { emptyState, notice, pageHeader, userText } from "../ui/widgets.js";
-import { downloadOf, entriesOf, sourceOf, urlOf } from "./link.js";
+import { entriesOf, sourceOf, urlOf } from "./link.js";
 import { follow, hrefOf, place, view } from "./place.js";
 import { expiry, sharedBy, summary } from "./terms.js";
 
@@ -42,8 +42,8 @@ function moveFocus(event) {
   items[Math.max(0, Math.min(items.length - 1, at + by))].querySelector("a")?.focus();
 }
 
-/** @param {{entries: Viewable[], terms: import("./link.js").Terms, source: Source, layout: Layout}} props */
-function Entries({ entries, terms, source, layout }) {
+/** @param {{entries: Viewable[], source: Source, layout: Layout}} props */
+function Entries({ entries, source, layout }) {
   const [focused, setFocused] = useState(0);
   const { folder, from } = place.value;
   /** @param {Viewable} entry @param {number} index */
@@ -65,7 +65,7 @@ function Entries({ entries, terms, source, layout }) {
           info &&
           html`
           <span class="visit-date wide">${date(info.updatedUnixMs ?? 0)}</span><span class="visit-size">${bytes(info.size)}</span>
-          <a class="icon-button" ...${downloadOf(terms, path)} title="Download" aria-label=${label} tabindex=${tabindex}>${icon("download")}</a>`
+          <a class="icon-button" href=${source.download(entry)} title="Download" aria-label=${label} tabindex=${tabindex}>${icon("download")}</a>`
         }
       </li>`;
   };
@@ -98,13 +98,12 @@ export function SharedFolder({ facts }) {
     <button type="button" class="icon-button" title=${label} aria-label=${label} aria-pressed=${layout === choice}
       onClick=${() => chosenLayout.set(choice)}>${icon(choice)}</button>`;
   const layouts = html`<div class="visit-layouts">${layoutButton("list", "List")}${layoutButton("grid", "Gallery")}</div>`;
-  // Without `download`, so that a refusal is shown as a page.
   const zip = html`<a class="button primary" href="${urlOf(folder)}?zip">${icon("download")}Download all</a>`;
   /** @param {string} cursor @param {string} label */
   const part = (cursor, label) => html`<a class="button" href=${hrefOf(folder, cursor)} onClick=${follow}>${label}</a>`;
   const index = facts.limited ? -1 : entries.findIndex((entry) => !entry.isFolder && entry.name === viewed);
   // Stepping through the viewer leaves it as it is.
-  const list = useMemo(() => h(Entries, { entries, terms: facts, source, layout }), [entries, layout]);
+  const list = useMemo(() => h(Entries, { entries, source, layout }), [entries, layout]);
   return [
     breadcrumbs(facts.name, folder),
     pageHeader(userText(name), about, entries.length > 0 && [layouts, zip]),

@@ -92,7 +92,7 @@ export const entriesOf = (folder, { folders, files }) => [
 export const sourceOf = ({ limited }) => ({
   content: ({ path }) => (limited ? null : `${urlOf(path)}?preview`),
   thumbnail: ({ path, name }, size) => (limited || !hasThumbnail(name) ? null : `${urlOf(path)}?thumbnail=${size}`),
-  download: ({ path }) => urlOf(path),
+  download: ({ path }) => `${urlOf(path)}?download`,
   fetch: (url, init) =>
     request(url, init).catch((error) => {
       // The page then asks for it again.
@@ -100,22 +100,3 @@ export const sourceOf = ({ limited }) => ({
       throw error;
     }),
 });
-
-/**
- * The attributes of a download's `<a>`. A browser reports a refused download only as "failed", so the page asks for the cause.
- * @param {Terms} terms
- * @param {string} path
- */
-export function downloadOf({ limited }, path) {
-  const href = urlOf(path);
-  /** @param {Event} event */
-  const onClick = async (event) => {
-    if (!limited) return reloadViews();
-    // Afterwards the link may be used up by this very download.
-    event.preventDefault();
-    const error = await readFacts().catch((error) => error);
-    if (isRefusal(error, "used_up", "not_found", "needs_password")) reloadViews();
-    else Object.assign(document.createElement("a"), { href, download: "" }).click();
-  };
-  return { href, download: "", onClick };
-}

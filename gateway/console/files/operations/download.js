@@ -1,4 +1,6 @@
-// Downloads are the browser's own, so that it streams them to disk.
+// Downloads are the browser's own, so that it streams them to disk. Each is a navigation in a tab of its own, in which a refusal can
+// be read. No link has the attribute `download`: if the user has accepted the certificate by hand, Chromium cancels such a download
+// whenever it needs a new connection.
 import { downloadUrl } from "../../lib/api.js";
 import { plural } from "../../lib/format.js";
 import { html } from "../../lib/html.js";
@@ -8,15 +10,10 @@ import { iconButton, userText } from "../../ui/widgets.js";
 
 /** @import { Entry } from "../listing.js" */
 
-/** A zip opens a tab, in which a refusal can be read. @param {string} folder @param {Entry[]} entries */
+/** @param {string} folder @param {Entry[]} entries */
 function fromFolder(folder, entries) {
-  if (entries.length === 1) {
-    const [{ path }] = entries;
-    const link = Object.assign(document.createElement("a"), { href: downloadUrl(path) });
-    if (path.endsWith("/")) link.target = "_blank";
-    else link.download = "";
-    return link.click();
-  }
+  if (entries.length === 1)
+    return Object.assign(document.createElement("a"), { href: downloadUrl(entries[0].path), target: "_blank" }).click();
   const value = JSON.stringify(entries.map(({ path }) => path.slice(folder.length)));
   const form = document.createElement("form");
   Object.assign(form, { method: "post", action: downloadUrl(folder), target: "_blank", hidden: true });

@@ -14,7 +14,7 @@ export const withoutPreview = ({ entry, source }, title, text, action) => html`
   <div class="empty preview-absent">
     ${fileIcon(entry.name, entry.info?.contentType)}<strong>${title}</strong><p class="muted">${text}</p>
     <div class="row">
-      <a class="button primary" href=${source.download(entry)} download="">${icon("download")}Download this file</a>${action}
+      <a class="button primary" href=${source.download(entry)} target="_blank">${icon("download")}Download this file</a>${action}
     </div>
   </div>`;
 

@@ -90,7 +90,7 @@ function OpenViewer({ entries, index, onIndex, close, source, actions }) {
         <div class="viewer-title" aria-live="polite">
           <h2>${userText(entry.name)}</h2><small>${about.filter(Boolean).join(" · ")}${modified}</small>
         </div>
-        <a class="icon-button" href=${source.download(entry)} download="" title="Download" aria-label="Download">${icon("download")}</a>
+        <a class="icon-button" href=${source.download(entry)} target="_blank" title="Download" aria-label="Download">${icon("download")}</a>
         ${actions?.(entry)}
         ${iconButton("close", "Close viewer", close)}
       </div>
