@@ -51,17 +51,23 @@ const certificate = new X509Certificate(
   readFileSync(process.env.CONSOLE_CERTIFICATE ?? join(dirname(process.env.DFSCTL_CONFIG), "g1/cert.pem")),
 );
 const gatewayKey = certificate.publicKey.export({ type: "spki", format: "der" });
-const browser = await chromium.launch({
-  executablePath: process.env.CHROMIUM,
-  args: [
-    "--disable-gpu",
-    "--disable-quic",
-    "--no-proxy-server",
-    // For downloads, which `ignoreHTTPSErrors` does not cover.
-    `--ignore-certificate-errors-spki-list=${createHash("sha256").update(gatewayKey).digest("base64")}`,
-    "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
-  ],
-});
+
+export const launch = (args, env = process.env) =>
+  chromium.launch({
+    executablePath: process.env.CHROMIUM,
+    env,
+    args: [
+      "--disable-gpu",
+      "--disable-quic",
+      "--no-proxy-server",
+      "--host-resolver-rules=MAP *.test 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE localhost, EXCLUDE 127.0.0.1",
+      ...args,
+    ],
+  });
+
+const browser = await launch([
+  `--ignore-certificate-errors-spki-list=${createHash("sha256").update(gatewayKey).digest("base64")}`,
+]);
 const violations = [];
 
 /** A browser profile of its own. */

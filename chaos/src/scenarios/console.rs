@@ -5,6 +5,7 @@ use anyhow::Result;
 use super::{Context, Scenario, amount};
 use crate::browser::Browser;
 use crate::cluster::{Cluster, ClusterOptions};
+use crate::faults::needs;
 use crate::identity_provider::{IdentityProvider, NAME, PASSWORD};
 use crate::scenario::{Tier, Weight};
 
@@ -140,6 +141,22 @@ pub const CONSOLE_HISTORY: Scenario = Scenario {
     ..Scenario::DEFAULT
 };
 
+pub const CONSOLE_EVERYDAY: Scenario = Scenario {
+    name: "console-everyday",
+    about: "Double clicks, reloads, renames under an open editor, outages and odd values in forms do what users expect.",
+    run: |_| journey("everyday", &small_cluster().chunk_servers(1)),
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
+pub const CONSOLE_DOWNLOADS: Scenario = Scenario {
+    name: "console-downloads",
+    about: "A link gives twenty downloads over HTTPS, with a trusted certificate and with one that the visitor has accepted by hand.",
+    run: downloads,
+    weight: Weight::Busy,
+    ..Scenario::DEFAULT
+};
+
 fn small_cluster() -> ClusterOptions {
     ClusterOptions::default().metadata(1).gateways(1)
 }
@@ -161,6 +178,11 @@ fn journey(name: &str, options: &ClusterOptions) -> Result<()> {
 fn files(_: &Context) -> Result<()> {
     let parts = amount("CHAOS_CONSOLE_PARTS", 6, 64);
     Browser::install()?.journey(&Cluster::start(&small_cluster())?, "files", &[parts.to_string()])
+}
+
+fn downloads(_: &Context) -> Result<()> {
+    needs::file(&["/usr/bin/certutil"], "libnss3-tools")?;
+    journey("downloads", &small_cluster().chunk_servers(1))
 }
 
 fn scale(_: &Context) -> Result<()> {

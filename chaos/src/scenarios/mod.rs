@@ -197,6 +197,8 @@ pub const SCENARIOS: &[Scenario] = &[
     console::CONSOLE_SETTINGS,
     console::CONSOLE_SAVING,
     console::CONSOLE_HISTORY,
+    console::CONSOLE_EVERYDAY,
+    console::CONSOLE_DOWNLOADS,
     containers::COMPOSE_WALK,
     containers::HELM_WALK,
     containers::KUBERNETES_WALK,
