@@ -35,6 +35,7 @@ mod erasure;
 mod erasure_faults;
 mod erasure_stalls;
 mod events;
+mod failed_puts;
 mod flat;
 mod folders;
 mod follower_reads;
@@ -379,6 +380,7 @@ pub const SCENARIOS: &[Scenario] = &[
     rot::FLIPPED_BYTES,
     rot::FLIPPED_AND_VERIFIED,
     rot::PUT_ONTO_ROT,
+    failed_puts::FAILED_PUTS,
     object_store::BEHAVIOUR,
     older_disks::OLDER_DISKS,
     lying_node::LYING_NODE,
