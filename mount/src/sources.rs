@@ -1,6 +1,6 @@
-//! From which files of the mount a written file derives: those that its writer has open for reading, as `cp` and `sed -i` do, and
-//! those of its size that were read lately. The commit names both. The server compares the content of the latter, and passes on the
-//! tags by which a policy hides a source.
+//! From which files of the mount a written file derives: those that its writer reads while it has that file open, as `cp`, `sed -i`
+//! and `sort a >b` do, and those of its size that were read lately. The commit names both. The server compares the content of the
+//! latter, and passes on the tags by which a policy hides a source.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,10 +25,18 @@ struct SourceTable {
     reading: BTreeMap<(u32, u64), String>,
     /// The thread of each of these handles.
     readers: BTreeMap<u64, u32>,
-    /// With their sizes, the newest first.
-    recent: VecDeque<(String, u64)>,
+    /// The newest first.
+    recent: VecDeque<RecentRead>,
     /// By the key of a file that is not committed yet.
     written: BTreeMap<String, BTreeSet<String>>,
+}
+
+struct RecentRead {
+    key: String,
+    size: u64,
+    thread: u32,
+    /// A later open has a greater one.
+    handle: u64,
 }
 
 impl Sources {
@@ -43,8 +51,8 @@ impl Sources {
             state.reading.insert((thread, handle), key.clone());
             state.readers.insert(handle, thread);
         }
-        state.recent.retain(|(other, _)| *other != key);
-        state.recent.push_front((key, size));
+        state.recent.retain(|read| read.key != key);
+        state.recent.push_front(RecentRead { key, size, thread, handle });
         state.recent.truncate(MAX_RECENT_READS);
     }
 
@@ -60,12 +68,14 @@ impl Sources {
         }
     }
 
-    /// `key` is called only if the thread reads a file.
-    pub fn writes(&self, thread: u32, key: impl FnOnce() -> Option<String>) {
+    /// The thread writes through `handle`. `key` is called only if it has read a file.
+    pub fn writes(&self, thread: u32, handle: u64, key: impl FnOnce() -> Option<String>) {
         let read: Vec<String> = {
             let state = self.state();
-            let newest = state.reading.range((thread, 0)..=(thread, u64::MAX)).rev();
-            newest.take(MAX_NAMED_SOURCES).map(|(_, key)| key.clone()).collect()
+            let open = state.reading.range((thread, 0)..=(thread, u64::MAX)).rev().map(|(_, key)| key);
+            let since = state.recent.iter().take_while(|read| read.handle > handle);
+            let since = since.filter(|read| read.thread == thread && thread != 0).map(|read| &read.key);
+            open.chain(since).take(MAX_NAMED_SOURCES).cloned().collect()
         };
         let Some(key) = (!read.is_empty()).then(key).flatten() else { return };
         let mut state = self.state();
@@ -92,9 +102,8 @@ impl Sources {
         let sources = names.filter_map(|name| state.written.get(name)).flatten();
         let in_bucket = |key: &String| format!("{}{key}", self.prefix);
         edit.sources = sources.take(MAX_NAMED_SOURCES).map(in_bucket).collect();
-        let alike =
-            state.recent.iter().filter(|(other, its_size)| *its_size == size && size > 0 && other != key);
-        edit.lookalikes = alike.take(MAX_LOOKALIKES).map(|(other, _)| in_bucket(other)).collect();
+        let alike = state.recent.iter().filter(|read| read.size == size && size > 0 && read.key != key);
+        edit.lookalikes = alike.take(MAX_LOOKALIKES).map(|read| in_bucket(&read.key)).collect();
     }
 
     fn state(&self) -> MutexGuard<'_, SourceTable> {
@@ -111,7 +120,7 @@ mod tests {
         let sources = Sources::new("p/".to_owned());
         let named = |thread, key: &str, size| {
             let mut edit = v1::Edit::default();
-            sources.writes(thread, || Some(key.to_owned()));
+            sources.writes(thread, 3, || Some(key.to_owned()));
             sources.name_in(&mut edit, key, size);
             [edit.sources.join(" "), edit.lookalikes.join(" ")]
         };
@@ -122,5 +131,8 @@ mod tests {
         assert_eq!(named(7, "next", 5), ["", "p/plan"]);
         sources.forget("copy");
         assert_eq!(named(7, "copy", 9), ["", ""]);
+        sources.opened_for_reading(7, 4, "input".to_owned(), 1);
+        sources.closed(7, 4);
+        assert_eq!(named(7, "sorted", 9), ["p/input", ""]);
     }
 }

@@ -185,7 +185,7 @@ impl AsyncFilesystem for Adapter {
         self.callers.opened(stat.number, handle, context.pid());
         if let Ok(key) = self.fs.path(stat.number) {
             self.sources.forget(&key);
-            self.sources.writes(context.pid(), || Some(key));
+            self.sources.writes(context.pid(), handle, || Some(key));
         }
         Ok((entry(&stat), opened(handle, true)))
     }
@@ -255,7 +255,7 @@ impl AsyncFilesystem for Adapter {
             self.sources.opened_for_reading(thread, handle, key, size);
         }
         if access == Access::Truncate {
-            self.sources.writes(thread, || self.fs.path(ino.0).ok());
+            self.sources.writes(thread, handle, || self.fs.path(ino.0).ok());
         }
         Ok(opened(handle, !is_stale))
     }
@@ -309,7 +309,7 @@ impl AsyncFilesystem for Adapter {
             return outcome.map(|()| length).map_err(|errno| Errno::from_i32(errno.0));
         }
         self.callers.wrote(ino.0, handle.0, context.pid());
-        self.sources.writes(context.pid(), || self.fs.path(ino.0).ok());
+        self.sources.writes(context.pid(), handle.0, || self.fs.path(ino.0).ok());
         let appends = flags.0 & libc::O_APPEND != 0;
         let call = move |fs: Arc<FileSystem>| async move {
             if appends {
