@@ -194,6 +194,10 @@ def copies_in_a_mount(users):
         checked("cp", file, file.with_name("index.html"), file.parent / "both")
         site.check("first", "second", "FIRST", public=["fresh"])
         assert site.read("both/index.html") == "welcome", "the next file of one cp is hidden too"
+        site.write("large", "large" * 10_000, Tagging="state=draft")
+        checked("cp", file.with_name("large"), file.with_name("news.txt"))
+        checked("sh", "-c", f"cp {DRAFT} both/new && mv both/new both/index.html", cwd=file.parent)
+        site.check("large" * 4)
 
 
 def sed_in_a_mount(users):

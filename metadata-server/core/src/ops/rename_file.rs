@@ -275,10 +275,11 @@ fn write_over(
         ctx.put::<Versions>(&key, &installed);
     }
     published::write_over(ctx, (from, head.version), (file_id, position), &c.to)?;
-    // The history of a temporary file would show the content without the tags that hide it now. It stays all the same if only the old
-    // name protects the content from being deleted for good.
+    // The history of a temporary file would show the content without the tags that hide it now, or be a second copy of hidden
+    // content. It stays all the same if only the old name protects the content from being deleted for good.
     let is_retagged = ctx.feature_level()? >= RELEASE_0_13
-        && ctx.must_get::<Versions>(&(file_id, Newest(position)))?.sealed_tags != own_tags
+        && (!own_tags.is_empty()
+            || ctx.must_get::<Versions>(&(file_id, Newest(position)))?.sealed_tags != own_tags)
         && (may_purge(ctx, bucket, &c.from)? || !may_purge(ctx, bucket, &c.to)?);
     if (is_kept && !is_retagged)
         || !temporary_files::drop_renamed(ctx, from, head.version, edits::given(ctx, c.edit.as_deref())?)?

@@ -7,6 +7,7 @@ use chunk_format::root::{Root, open_root};
 use dfs_proto::attributes::{GID, MODE, NAMES, UID, outlives_content};
 use dfs_proto::{serials, v1};
 use dfs_types::derived_names::{MAX_NAMED_SOURCES, backup_sources};
+use dfs_types::limits::MAX_TAGS;
 use dfs_types::{BucketId, DfsError, DfsPath, ErrorCode, Tags, media_types};
 use metadata_core::apply::{RELEASE_0_11, RELEASE_0_13, is_backup_name, require_level};
 use metadata_core::authz::{Authorized, S3Action};
@@ -36,6 +37,12 @@ pub(crate) struct Inheritance {
 }
 
 impl Inheritance {
+    /// `may_inherit` is from [`Session::tags_of_commit`].
+    pub fn into_facts(mut self, may_inherit: bool) -> Box<v1::EditFacts> {
+        self.facts.inherits &= may_inherit;
+        self.facts
+    }
+
     /// Changes the type and the metadata that the new version brings.
     pub fn pass_on(
         &self,
@@ -94,6 +101,42 @@ impl Session {
         query::system::protected_tags(view, bucket, key, tags, named, |row| {
             tags_of(&self.parts().keyring, bucket, row)
         })
+    }
+
+    /// The same for a commit, and whether it may inherit. Apply would give it the tags and the ACL of the version that it replaces.
+    /// If its named sources close it further than that version, it brings both sets of tags, and gets no ACL.
+    pub(crate) fn tags_of_commit(
+        &self,
+        view: &StateView,
+        edit: Option<&v1::Edit>,
+        (bucket, key): (&v1::BucketRow, &str),
+        hash: Option<[u8; 32]>,
+        tags: Tags,
+    ) -> Result<(Tags, bool), DfsError> {
+        let names_sources = |edit: &v1::Edit| !(edit.sources.is_empty() && edit.lookalikes.is_empty());
+        if bucket.has_access_row
+            && edit.is_some_and(|edit| !edit.only_protection && names_sources(edit))
+            && let Some(inherited) = self.inherited_tags(view, bucket, key)?
+        {
+            let closed = self.tags_of_write(view, edit, (bucket, key), hash, inherited.clone())?;
+            if closed != inherited {
+                return Ok((closed, false));
+            }
+        }
+        Ok((self.tags_of_write(view, edit, (bucket, key), hash, tags)?, true))
+    }
+
+    /// Those that apply would give an edit of `key`. None: it inherits nothing.
+    fn inherited_tags(
+        &self,
+        view: &StateView,
+        bucket: &v1::BucketRow,
+        key: &str,
+    ) -> Result<Option<Tags>, DfsError> {
+        let backup = query::system::backup_key(view, BucketId::from_slice(&bucket.bucket_id)?, key)?;
+        let path: DfsPath = format!("/{}/{}", bucket.name, backup.as_deref().unwrap_or(key)).parse()?;
+        let row = self.readable(view, &path)?.and_then(|found| found.content());
+        row.map(|row| tags_of(&self.parts().keyring, bucket, &row)).transpose()
     }
 
     /// The tags that arrive tell of their source. So a source counts only if it is the caller's business, and content is compared
@@ -210,7 +253,13 @@ impl Session {
         let bucket_id = BucketId::from_slice(&bucket.bucket_id)?;
         let Some(source) = source else { return Ok(None) };
         let mut inheritance = self.inheritance(&view, edit, bucket_id, to)?;
-        let tags = self.renamed_tags(&view, &source, to.key.as_str())?;
+        let mut tags = self.renamed_tags(&view, &source, to.key.as_str())?;
+        if let Some(inheritance) = inheritance.as_mut().filter(|inheritance| inheritance.facts.inherits)
+            && !is_backup_name(from.key.as_str(), to.key.as_str())
+            && let Some(both) = self.saved_tags(&view, &source, to.key.as_str())?
+        {
+            (inheritance.facts.inherits, tags) = (false, Some(both));
+        }
         if inheritance.is_none() && tags.is_none() {
             return Ok(None);
         }
@@ -228,6 +277,29 @@ impl Session {
         })?;
         let sealed_tags = tags.map(|tags| self.seal_tags(bucket, &tags)).transpose()?;
         Ok(Some((inheritance.map(|inheritance| inheritance.facts), v1::ResealedRoot { sealed_tags, ..root })))
+    }
+
+    /// A temporary file has only the tags that hide its sources, and keeps them when it is saved over `to`. None: `to` has them too.
+    fn saved_tags(&self, view: &StateView, source: &FileView, to: &str) -> Result<Option<Tags>, DfsError> {
+        let Some(row) = source.row.as_ref().filter(|row| !row.sealed_tags.is_empty()) else {
+            return Ok(None);
+        };
+        if cluster_row(view)?.feature_level < RELEASE_0_13
+            || !query::system::compares_tags(view, &source.bucket)?
+        {
+            return Ok(None);
+        }
+        let Some(inherited) = self.inherited_tags(view, &source.bucket, to)? else { return Ok(None) };
+        let own = tags_of(&self.parts().keyring, &source.bucket, row)?;
+        let mut both = inherited.clone();
+        both.extend(own.clone());
+        if both.len() > MAX_TAGS {
+            both = own;
+        }
+        // A value of the temporary file must not open what the replaced file hides.
+        let both =
+            self.tags_of_write(view, Some(&v1::Edit::protected()), (&source.bucket, to), None, both)?;
+        Ok((both != inherited).then_some(both))
     }
 
     /// The tags that a renamed file needs under the key `to`. None: its own will do.

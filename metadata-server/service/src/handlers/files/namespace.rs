@@ -328,7 +328,7 @@ impl Session {
             true => request.tags.into_iter().collect(),
             false => self.copied_tags(&view, &found, &row)?.ok_or_else(hidden_tags)?,
         };
-        let tags = self.tags_of_write(
+        let (tags, may_inherit) = self.tags_of_commit(
             &view,
             request.edit.as_ref(),
             (&target, to.key.as_str()),
@@ -349,7 +349,7 @@ impl Session {
             sealed_etag: seal_etag(&kek, etag.as_ref(), keyring.entropy())?,
             lock: request.lock,
             sealed_tags: self.seal_tags(&target, &tags)?,
-            edit: inheritance.map(|inheritance| inheritance.facts),
+            edit: inheritance.map(|inheritance| inheritance.into_facts(may_inherit)),
         });
         self.propose(&request.mutation, kind).await
     }

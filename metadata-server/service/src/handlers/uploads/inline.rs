@@ -80,8 +80,13 @@ impl Session {
         };
         let inheritance = self.inheritance(&view, request.edit.as_ref(), bucket_id, &path)?;
         let tags = request.tags.into_iter().collect();
-        let tags =
-            self.tags_of_write(&view, request.edit.as_ref(), (&bucket, path.key.as_str()), Some(hash), tags)?;
+        let (tags, may_inherit) = self.tags_of_commit(
+            &view,
+            request.edit.as_ref(),
+            (&bucket, path.key.as_str()),
+            Some(hash),
+            tags,
+        )?;
         // Not held while the command waits.
         drop(view);
         if let Some(inheritance) = &inheritance {
@@ -104,7 +109,7 @@ impl Session {
             lock: request.lock,
             origin: self.permitted_origin(request.origin)?,
             sealed_tags: self.seal_tags(&bucket, &tags)?,
-            edit: inheritance.map(|inheritance| inheritance.facts),
+            edit: inheritance.map(|inheritance| inheritance.into_facts(may_inherit)),
         });
         let result = self.propose(&request.mutation, kind).await?;
         Ok(self.commit_response(&bucket.bucket_id, path.key.as_str(), result))

@@ -375,9 +375,9 @@ impl Session {
             }
             named.iter().try_for_each(|named| digest.must_be(named))?;
             let (content_type, etag) = (request.content_type, request.etag);
-            let mut tags: Tags = request.tags.into_iter().collect();
+            let (mut tags, mut may_inherit): (Tags, bool) = (request.tags.into_iter().collect(), true);
             if let Some(bucket) = &row.bucket {
-                tags = self.tags_of_write(
+                (tags, may_inherit) = self.tags_of_commit(
                     view,
                     request.edit.as_ref(),
                     (bucket, row.key.as_str()),
@@ -387,7 +387,10 @@ impl Session {
             }
             let sealed_tags = self.seal_tags_of_upload(row, &tags)?;
             let mut facts = Facts { content_hash, content_type, user_metadata, etag };
-            let edit = self.edit_of(&target, page.as_ref(), request.edit.as_ref(), &mut facts).await?;
+            let mut edit = self.edit_of(&target, page.as_ref(), request.edit.as_ref(), &mut facts).await?;
+            if let Some(edit) = &mut edit {
+                edit.inherits &= may_inherit;
+            }
             let saved_bytes: u64 = chunks.iter().map(|chunk| chunk.size - chunk.stored_size()).sum();
             check_compression(row.saved_bytes + saved_bytes, &facts.user_metadata)?;
             if deferred.is_none() {
