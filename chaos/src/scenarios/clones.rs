@@ -159,6 +159,9 @@ fn an_editor(shell: &Shell) -> Result<()> {
         format!("--config ann.toml cp -r --as-of {before_grant} dfs://team/shared/early dfs://team/shared/x");
     shell.fails(&early, 1, "--allow-gaps")?;
     shell.text(&format!("{early} --allow-gaps"))?;
+    let restore = format!("--config ann.toml restore -r --as-of {before_grant} dfs://team/shared/early");
+    shell.fails(&restore, 1, "--allow-gaps")?;
+    shell.text(&format!("{restore} --allow-gaps"))?;
     put(shell, "team/shared/d/plan", "good")?;
     shell.text("mv dfs://team/shared/secret dfs://team/shared/d/secret")?;
     let moment = shell.moment()?;

@@ -42,7 +42,11 @@ const STEPS: &[(&str, bool, &str)] = &[
     ("stat dfs://typed/secret.env", false, "secret.env"),
     ("sync tree dfs://typed/ --exclude-from nul.txt", false, "NUL"),
     ("share dfs://typed/kept --expires 2035-03-01 --gateway https://files.example", true, "read as UTC"),
-    ("restore -r dfs://typed/ --as-of 2020-12-31_17:40 --dry-run", true, "UTC: 2020-12-31T17:40:00Z"),
+    (
+        "restore -r dfs://typed/ --as-of 2020-12-31_17:40 --dry-run --allow-gaps",
+        true,
+        "UTC: 2020-12-31T17:40:00Z",
+    ),
     ("restore -r dfs://typed/ --as-of 2020-12-31_17:40 --delete", false, "no time zone"),
     ("bucket lifecycle typed --set big --larger-than 100 --files 30", false, "100M"),
     ("rm dfs://typed/kept --context=", false, "--context is empty"),

@@ -57,7 +57,8 @@ pub(crate) struct RestoreArgs {
     /// With --as-of: also delete the files that did not exist then, as rm does
     #[arg(long, requires = "as_of")]
     delete: bool,
-    /// Where the version of that time is gone or in doubt, take the newest one from before, with a warning
+    /// Where the version of that time is gone or in doubt, take the newest one from before, with a warning. Also accept a time
+    /// that the change feed does not reach
     #[arg(long)]
     allow_gaps: bool,
     /// Restore even if others gain access
@@ -209,10 +210,14 @@ pub(crate) async fn run(args: RestoreArgs, context: &Context) -> Result<(), CliE
         ));
     }
     if is_partial {
-        context.output.warning(
-            "the change feed does not reach back to that time, so files that were renamed, purged or not kept since may be \
-             missing without being named",
-        );
+        let message = "the change feed does not reach back to that time, so files that were renamed, purged or not kept since may \
+                       be missing without being named";
+        if !args.allow_gaps && all.report.failed.is_empty() {
+            return Err(
+                CliError::failed(message).with_hint("check the result, or accept this with --allow-gaps")
+            );
+        }
+        context.output.warning(message);
     }
     all.report.outcome(context.output, "restored")
 }
