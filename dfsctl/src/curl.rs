@@ -112,7 +112,7 @@ async fn request(
         let (name, value) = header
             .split_once(':')
             .ok_or_else(|| CliError::usage(format!("{header:?} is not a header. Write it as NAME: VALUE")))?;
-        request = request.header(name.trim(), value.trim());
+        request = request.header(name.trim(), value.trim().as_bytes());
     }
     let config = client.config();
     let mut last = None;

@@ -64,11 +64,11 @@ pub fn part_sizes(sizes: &[u64]) -> String {
 pub fn show(info: &FileInfo, headers: &mut HeaderMap) {
     if info.content_type.is_empty() {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static(UNKNOWN_TYPE));
-    } else if let Ok(value) = HeaderValue::from_str(&info.content_type) {
+    } else if let Ok(value) = HeaderValue::from_bytes(info.content_type.as_bytes()) {
         headers.insert(CONTENT_TYPE, value);
     }
     for name in KEPT {
-        if let Some(Ok(value)) = kept(info, name).map(HeaderValue::from_str) {
+        if let Some(Ok(value)) = kept(info, name).map(|text| HeaderValue::from_bytes(text.as_bytes())) {
             headers.insert(*name, value);
         }
     }

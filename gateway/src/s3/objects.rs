@@ -165,7 +165,7 @@ pub async fn get(request: &Request) -> Result<Response, S3Error> {
     }
     for (name, header) in OVERRIDES.iter().filter(|_| has_content) {
         if let Some(text) = request.asked(name) {
-            let value = HeaderValue::from_str(text);
+            let value = HeaderValue::from_bytes(text.as_bytes());
             let value = value.map_err(|_| Fault::malformed(format!("no header can be {text:?}")))?;
             shown.insert(*header, value);
         }

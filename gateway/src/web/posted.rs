@@ -47,7 +47,7 @@ fn of_form(path: Option<String>, headers: &mut HeaderMap, form: Form) -> Result<
     headers.remove(CONTENT_TYPE);
     if let Some(kind) = &form.file_type {
         let wrong = |_| Fault::malformed("the type of the file has characters that a header cannot have");
-        headers.insert(CONTENT_TYPE, HeaderValue::from_str(kind).map_err(wrong)?);
+        headers.insert(CONTENT_TYPE, HeaderValue::from_bytes(kind.as_bytes()).map_err(wrong)?);
     }
     Ok((path, Incoming::of_form(form.with_file_last(), 0, u64::MAX)))
 }

@@ -198,8 +198,8 @@ fn is_absent(fault: &Fault) -> bool {
 }
 
 fn redirect(status: StatusCode, location: &str) -> Result<Response, Fault> {
-    let location =
-        HeaderValue::from_str(location).map_err(|_| Fault::malformed("the URL cannot stand in a header"))?;
+    let location = HeaderValue::from_bytes(location.as_bytes())
+        .map_err(|_| Fault::malformed("the URL cannot stand in a header"))?;
     Ok((status, [(LOCATION, location)]).into_response())
 }
 

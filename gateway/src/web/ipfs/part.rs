@@ -102,7 +102,7 @@ impl Part {
 
 /// Adds a header, unless its value has characters that no header can have.
 pub fn put(headers: &mut HeaderMap, name: HeaderName, value: &str) {
-    if let Ok(value) = HeaderValue::from_str(value) {
+    if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
         headers.insert(name, value);
     }
 }

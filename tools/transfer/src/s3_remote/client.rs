@@ -243,8 +243,10 @@ impl S3Client {
             target += &format!("{separator}{}={}", encode(name, true), encode(value, true));
         }
         let request = Request::builder().method(&call.method).uri(format!("{scheme}://{host}/{target}"));
-        let request =
-            call.headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+        let request = call
+            .headers
+            .iter()
+            .fold(request, |request, (name, value)| request.header(*name, value.as_bytes()));
         let (mut head, ()) = request.header(HOST, host).body(()).ok()?.into_parts();
         signer.sign(&mut head, payload, SystemClock::new().unix_millis())?;
         if matches!(call.method, Method::PUT | Method::POST) {
