@@ -14,6 +14,7 @@ use crate::rules::features::{RELEASE_0_11, RELEASE_0_13};
 use crate::rules::forms::{self, Check, invalid};
 
 const MAX_SCHEDULES: usize = 16;
+const MAX_TARGETS_BY_HAND: usize = 16;
 const KEY_ID_BYTES: usize = 16;
 
 pub(super) fn check(c: &v1::RecordBackup) -> Check {
@@ -53,7 +54,11 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
     if c.event() == BackupEvent::Unscheduled {
         row.records.retain(|record| record.job().name != job.name);
     } else {
-        let at = record_of(&row.records, &job).unwrap_or(row.records.len());
+        let is_by_target = ctx.feature_level()? >= RELEASE_0_13;
+        if is_by_target {
+            forget_runs_by_hand(&mut row, &job, &key_ids);
+        }
+        let at = record_of(&row.records, &job, is_by_target).unwrap_or(row.records.len());
         if at == row.records.len() {
             let schedules = row.records.iter().filter(|record| record.is_scheduled()).count();
             if !job.name.is_empty() && schedules >= MAX_SCHEDULES {
@@ -73,16 +78,44 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RecordBackup) -> OpResult {
     Ok(v1::CommandResult::default())
 }
 
-/// A run by hand counts for the schedule that has its target. Other runs by hand share one record for each kind.
-fn record_of(records: &[v1::BackupRecord], job: &v1::BackupJob) -> Option<usize> {
+/// Drops the records of runs by hand that no longer keep `key prune` from a loss. `key_ids`: of this run, if it has succeeded.
+fn forget_runs_by_hand(row: &mut v1::BackupRecordsRow, job: &v1::BackupJob, key_ids: &[impl AsRef<[u8]>]) {
+    let is_same = |record: &v1::BackupRecord| record.job().has_target_of(job);
+    let is_scheduled =
+        !job.name.is_empty() || row.records.iter().any(|one| one.is_scheduled() && is_same(one));
+    if is_scheduled {
+        row.records.retain(|record| record.is_scheduled() || !is_same(record) || key_ids.is_empty());
+    } else if job.content {
+        let kit = row.kit.as_ref().map_or(&[][..], |kit| &kit.master_key_ids[..]);
+        let is_kit_current =
+            !key_ids.is_empty() && key_ids.iter().all(|id| kit.iter().any(|held| &held[..] == id.as_ref()));
+        let is_other = |one: &v1::BackupRecord| !one.is_scheduled() && one.job().content && !is_same(one);
+        // A backup that an up-to-date kit does not open was abandoned.
+        let is_void = |one: &v1::BackupRecord| {
+            one.success_unix_ms == 0 || (is_kit_current && one.needs_other_keys_than(kit))
+        };
+        row.records.retain(|record| !(is_other(record) && is_void(record)));
+        let others: Vec<usize> = (0..row.records.len()).filter(|at| is_other(&row.records[*at])).collect();
+        if others.len() >= MAX_TARGETS_BY_HAND
+            && let Some(oldest) = others.into_iter().min_by_key(|at| row.records[*at].success_unix_ms)
+        {
+            row.records.remove(oldest);
+        }
+    }
+}
+
+/// A run by hand counts for the schedule that has its target. Other runs by hand share one record for each kind, but with
+/// `is_by_target` each target of content has its own. Folders of metadata are often new each time.
+fn record_of(records: &[v1::BackupRecord], job: &v1::BackupJob, is_by_target: bool) -> Option<usize> {
     if !job.name.is_empty() {
         return records.iter().position(|record| record.job().name == job.name);
     }
     let scheduled =
         records.iter().position(|record| record.is_scheduled() && record.job().has_target_of(job));
-    scheduled.or_else(|| {
-        records.iter().position(|record| !record.is_scheduled() && record.job().content == job.content)
-    })
+    let is_shared = |other: &v1::BackupJob| {
+        if is_by_target && job.content { other.has_target_of(job) } else { other.content == job.content }
+    };
+    scheduled.or_else(|| records.iter().position(|record| !record.is_scheduled() && is_shared(record.job())))
 }
 
 fn note(record: &mut v1::BackupRecord, job: v1::BackupJob, c: &v1::RecordBackup, now: u64) {
@@ -157,6 +190,33 @@ mod tests {
             let record = query::backup_records(&world.kv).unwrap().records.remove(0);
             assert_eq!((record.master_key_ids.len(), record.job().master_key_ids.len()), (known, 0));
         }
+    }
+
+    /// A backup to a second target made `key prune` forget the first, and a run from before a schedule blocked it for ever.
+    #[test]
+    fn each_target_of_content_has_one_record() {
+        let mut world = World::at_level(RELEASE_0_13);
+        let run = |world: &mut World, name: &str, target: &str, outcome: BackupEvent| {
+            let mut command = event(name, target, outcome);
+            if let Kind::RecordBackup(v1::RecordBackup { job: Some(job), .. }) = &mut command {
+                job.content = true;
+                if outcome == BackupEvent::Succeeded {
+                    job.master_key_ids = vec![vec![7; KEY_ID_BYTES].into()];
+                }
+            }
+            world.ok(world.admin, command);
+        };
+        run(&mut world, "", "far", BackupEvent::Succeeded);
+        run(&mut world, "", "typo", BackupEvent::Failed);
+        run(&mut world, "", "near", BackupEvent::Succeeded);
+        run(&mut world, "daily", "far", BackupEvent::Scheduled);
+        assert_eq!(records(&world), [" far false", " near false", "daily far false"]);
+        run(&mut world, "", "far", BackupEvent::Succeeded);
+        assert_eq!(records(&world), [" near false", "daily far false"]);
+        for number in 0..2 * MAX_TARGETS_BY_HAND {
+            run(&mut world, "", &number.to_string(), BackupEvent::Succeeded);
+        }
+        assert_eq!(records(&world).len(), MAX_TARGETS_BY_HAND + 1);
     }
 
     #[test]
