@@ -50,6 +50,8 @@ pub(super) struct Comparison<'a> {
     pub folder: &'a Address,
     pub source_bucket: &'a v1::Bucket,
     pub has_destination: bool,
+    /// The destination, if it has lost chunks.
+    pub damaged: Option<Side<'a>>,
     pub rules: MirrorRules,
     pub verified: Option<&'a Verified>,
     pub synced: Option<&'a Synced>,
@@ -150,7 +152,11 @@ impl Comparison<'_> {
         {
             // A fail-back trusts the markers of all copies that a clean pass has seen, so any other one is compared.
             let is_unseen = self.synced.is_none_or(|synced| copy.version > synced.destination_position);
-            let is_same = if is_unseen && self.destination.cluster().is_some() {
+            let is_same = if let Some(side) = self.damaged
+                && side.is_lost(copy).await?
+            {
+                Ok(false)
+            } else if is_unseen && self.destination.cluster().is_some() {
                 self.destination.is_unedited_copy((self.source, file), copy).await
             } else {
                 is_copy_of((self.source, file), (self.destination, copy)).await

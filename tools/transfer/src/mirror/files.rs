@@ -131,6 +131,23 @@ impl Side<'_> {
         Ok(hasher.finalize().as_bytes().to_vec())
     }
 
+    /// Whether any file of the cluster cannot be read. Such a file is listed like any other.
+    pub async fn has_losses(&self, folder: &Address) -> Result<bool, CliError> {
+        let hazards = self.client.list_hazards(&folder.bucket, &folder.prefix()).await;
+        Ok(hazards.map_err(|error| self.error(error))?.has_lost_chunks)
+    }
+
+    /// Whether one of the file's chunks has no replica.
+    pub async fn is_lost(&self, file: &FileInfo) -> Result<bool, CliError> {
+        match self.client.stat_with_copies(file.path.as_str()).await {
+            Ok(now) => {
+                Ok(now.version == file.version && now.worst_chunk.is_some_and(|chunk| chunk.present == 0))
+            }
+            Err(error) if error.code == ErrorCode::NotFound => Ok(false),
+            Err(error) => Err(self.error(error)),
+        }
+    }
+
     pub async fn has_files(&self, folder: &Address) -> Result<bool, CliError> {
         let mut first = self.list(Listing { limit: 1, ..Listing::under(&folder.bucket, folder.prefix()) });
         Ok(first.try_next().await?.is_some())

@@ -79,6 +79,10 @@ impl Pass<'_> {
         {
             report.fail(&folder.folder(), error);
         }
+        let damaged = match destination.cluster().filter(|_| has_destination) {
+            Some(side) => side.has_losses(folder).await?.then_some(side),
+            None => None,
+        };
         let mut until = u64::MAX;
         loop {
             let stored = file.load(&bucket);
@@ -90,6 +94,7 @@ impl Pass<'_> {
                 folder,
                 source_bucket: &bucket,
                 has_destination,
+                damaged,
                 rules: MirrorRules { markers, reverse, delete, overwrite, labels_differ },
                 verified: stored.verified.as_ref(),
                 synced: stored.synced.as_ref(),

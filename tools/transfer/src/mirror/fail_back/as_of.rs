@@ -32,9 +32,10 @@ impl FailBack<'_> {
         let (transfers, markers) =
             (Transfers::new(), site_bucket.as_ref().map(Markers::of).unwrap_or_default());
         let _shown = self.reporter.follow(&transfers.progress, Some(files.len() as u64));
-        let steps =
-            &Steps { site, standby, markers: &markers, transfers: &transfers, dry_run: self.options.dry_run };
         let has_site = site_bucket.is_some();
+        let (dry_run, site_has_losses) = (self.options.dry_run, has_site && site.has_losses(folder).await?);
+        let steps =
+            &Steps { site, standby, markers: &markers, transfers: &transfers, dry_run, site_has_losses };
         let outcomes =
             stream::iter(&files).map(|past| async move { (past, steps.fetch(past, has_site).await) });
         let mut outcomes = std::pin::pin!(outcomes.buffer_unordered(CONCURRENT_FILES));
@@ -67,6 +68,7 @@ impl Steps<'_> {
             Some(file) if !self.standby_has(file).await? => Step::KeepBoth,
             _ => Step::Send,
         };
+        let step = self.unless_lost(step, file.as_ref()).await?;
         if step != Step::Unchanged && !self.dry_run {
             let _permit = self.transfers.permit(old.size).await;
             let content = standby.open(FileRef::from(&past.path).at_version(past.version), old.size).await?;

@@ -108,8 +108,9 @@ impl FailBack<'_> {
         let checkpoint = site_bucket.as_ref().map(|bucket| file.load(bucket)).unwrap_or_default();
         let sides = ((site, site_bucket.as_ref()), (standby, &standby_bucket));
         let merge = Merge::new(folder, sides.0, sides.1, checkpoint, self.options.undelete).await?;
-        let steps =
-            Steps { site, standby, markers: &merge.markers, transfers, dry_run: self.options.dry_run };
+        let (dry_run, site_has_losses) =
+            (self.options.dry_run, site_bucket.is_some() && site.has_losses(folder).await?);
+        let steps = Steps { site, standby, markers: &merge.markers, transfers, dry_run, site_has_losses };
 
         let (failures, began) = (report.failures, standby.position(folder).await?);
         let listed = send_changes(folder, site_bucket.is_some(), &merge, &steps, report).await?;
@@ -175,10 +176,7 @@ async fn send_changes(
     let outcomes = pairs(folder, has_site.then_some(steps.site), Some(steps.standby)).map_ok(
         |(_, (file, copy))| async move {
             let outcome = match &copy {
-                Some(copy) => Some(match merge.step(file.as_ref(), copy).await {
-                    Ok(step) => steps.take(step, file.as_ref(), copy).await.map(|version| (step, version)),
-                    Err(error) => Err(error),
-                }),
+                Some(copy) => Some(merge_key(merge, steps, file.as_ref(), copy).await),
                 None => None,
             };
             Ok((file, copy.zip(outcome)))
@@ -216,6 +214,17 @@ async fn send_changes(
         }
     }
     Ok(listed)
+}
+
+/// Returns the step, and the site's new version if there is one.
+async fn merge_key(
+    merge: &Merge<'_>,
+    steps: &Steps<'_>,
+    file: Option<&FileInfo>,
+    copy: &FileInfo,
+) -> Result<(Step, Option<u64>), CliError> {
+    let step = steps.unless_lost(merge.step(file, copy).await?, file).await?;
+    Ok((step, steps.take(step, file, copy).await?))
 }
 
 /// Those of the files that only the site has which the standby has deleted.

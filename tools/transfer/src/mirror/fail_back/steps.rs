@@ -20,12 +20,22 @@ pub(super) struct Steps<'a> {
     pub markers: &'a Markers,
     pub transfers: &'a Transfers,
     pub dry_run: bool,
+    pub site_has_losses: bool,
 }
 
 impl Steps<'_> {
     /// What was sent is known by its version at the site, except in a dry run.
     pub fn holder_of_sent(&self) -> Side<'_> {
         if self.dry_run { self.standby } else { self.site }
+    }
+
+    /// Both sides have the same content only if the site can read its own.
+    pub async fn unless_lost(&self, step: Step, file: Option<&FileInfo>) -> Result<Step, CliError> {
+        let keeps_content = matches!(step, Step::Unchanged | Step::Relabel | Step::Mark);
+        match file.filter(|_| self.site_has_losses && keeps_content) {
+            Some(file) if self.site.is_lost(file).await? => Ok(Step::Send),
+            _ => Ok(step),
+        }
     }
 
     /// Returns the site's new version, if there is one.
