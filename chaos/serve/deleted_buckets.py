@@ -35,8 +35,8 @@ def force_remove(s3, bucket):
     s3.delete_bucket(Bucket=bucket)
 
 
-def restored_files(s3, bucket):
-    dfsctl(f"restore -r dfs://{bucket}/")
+def restored_files(s3, bucket, flags=""):
+    dfsctl(f"restore -r dfs://{bucket}/ {flags}")
     keys = [entry["Key"] for entry in s3.list_objects_v2(Bucket=bucket)["Contents"]]
     return {key: s3.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
 
@@ -80,6 +80,30 @@ def a_bucket_returns_private_after_a_rotation(s3):
     assert error_of(s3.get_bucket_website, Bucket="photos") == "NoSuchWebsiteConfiguration"
     assert not dfsctl_json("share ls")["links"] and not s3.list_multipart_uploads(Bucket="photos").get("Uploads")
     assert restored_files(s3, "photos") == FILES and not deleted("photos")
+
+
+def versions_that_s3_deletes_stay_in_the_trash(s3):
+    s3.create_bucket(Bucket="history")
+    file = {"Bucket": "history", "Key": "small"}
+    s3.put_object(**file, Body=b"null")
+    dfsctl("bucket set history --versioning on")
+    good, bad = (s3.put_object(**file, Body=body)["VersionId"] for body in (b"good", b"bad"))
+    for _ in range(2):
+        s3.delete_object(**file, VersionId=bad)
+    assert error_of(s3.get_object, **file, VersionId=bad) == "NoSuchVersion"
+    assert error_of(s3.copy_object, **file, CopySource=file | {"VersionId": bad}) == "NoSuchVersion"
+    assert [one["VersionId"] for one in s3.list_object_versions(Bucket="history")["Versions"]] == [good, "null"]
+    dfsctl("rm dfs://history/small")
+    assert restored_files(s3, "history") == {"small": b"good"}
+
+    fill(s3, "history", FILES)
+    for marker in s3.list_object_versions(Bucket="history")["DeleteMarkers"]:
+        s3.delete_object(**file, VersionId=marker["VersionId"])
+    force_remove(s3, "history")
+    assert [bucket["trash_versions"] for bucket in deleted("history")] == [4 + len(FILES)]
+    dfsctl("bucket restore history")
+    assert restored_files(s3, "history", "--allow-gaps") == FILES
+    dfsctl("cluster fsck --verify")
 
 
 def several_of_one_name_are_told_apart(s3):
@@ -191,6 +215,7 @@ def a_thousand_rules_are_taken(s3):
 
 CASES = [
     a_bucket_returns_private_after_a_rotation,
+    versions_that_s3_deletes_stay_in_the_trash,
     several_of_one_name_are_told_apart,
     only_the_owner_and_administrators_purge,
     a_bucket_goes_with_the_last_file_of_its_trash,

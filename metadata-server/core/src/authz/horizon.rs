@@ -21,6 +21,8 @@ pub struct Horizon {
     since: u64,
     /// So is all that S3 does not list, because only a policy shows the caller older versions.
     hides_trash: bool,
+    /// So is a version in the trash that was deleted by its id.
+    hides_deleted_ids: bool,
 }
 
 impl Horizon {
@@ -36,7 +38,8 @@ impl Horizon {
         let hides_trash = viewer.has_rules_in(target.bucket)
             && features::level(kv)? >= RELEASE_0_12
             && !authorize(kv, &viewer.unscoped(), AccessRequest::Trash(target, called))?.is_allowed();
-        Ok(Self { since: of_link.max(of_grants.unwrap_or(0)), hides_trash })
+        let hides_deleted_ids = viewer.has_ticket() || viewer.has_link();
+        Ok(Self { since: of_link.max(of_grants.unwrap_or(0)), hides_trash, hides_deleted_ids })
     }
 
     /// The same for the versions of one file.
@@ -70,7 +73,7 @@ impl Horizon {
     /// Whether it shows a version that is not the current content of its file. The number of a delete marker is its position.
     pub(crate) fn shows_version(self, number: u64, row: &v1::VersionRow) -> bool {
         self.shows(if row.marker { number } else { row.replaced_position })
-            && (row.expires_ms == 0 || !self.hides_trash)
+            && (row.expires_ms == 0 || !(self.hides_trash || (self.hides_deleted_ids && row.own_id)))
     }
 }
 

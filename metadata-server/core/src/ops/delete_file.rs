@@ -174,7 +174,7 @@ fn purge(
     Ok(())
 }
 
-/// Drops one version now.
+/// Drops one version now. One that S3 lists and deletes goes to the trash instead.
 fn drop_one(
     ctx: &mut Ctx<'_>,
     bucket_id: BucketId,
@@ -189,11 +189,20 @@ fn drop_one(
     let Some(row) = ctx.get::<Versions>(&(file_id, Newest(version)))? else {
         return refuse(ErrorCode::NotFound, "the file has no such version");
     };
+    // `mc rb --force` and `rclone purge` delete each version by its id, and name no loss.
+    let spares = has_versions
+        && ctx.credential_kind() == Some(v1::CredentialKind::S3Key)
+        && ctx.feature_level()? >= RELEASE_0_13;
     if row.expires_ms != 0 {
+        if spares && row.own_id {
+            return refuse(ErrorCode::NotFound, "the file has no such version");
+        }
         must_reach_trash(ctx, bucket, &c.key)?;
     }
     locks::release(ctx, Target::file(bucket, &c.key), (file_id, version), &row, c.bypass_retention)?;
-    if has_versions {
+    if spares && !row.marker && row.expires_ms == 0 {
+        versioning::trash_one(ctx, (bucket_id, &c.key), head, version, bucket.keep_ms)?;
+    } else if has_versions {
         versioning::drop_one(ctx, bucket_id, &c.key, head, version)?;
     } else {
         bring_back(ctx, bucket_id, &c.key, head, file_id, version)?;

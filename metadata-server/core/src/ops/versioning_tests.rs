@@ -14,7 +14,7 @@ use crate::authz::Action;
 use crate::query::{self, ListParams, ListedVersion};
 use crate::rows::Tail;
 use crate::rows::heads::Heads;
-use crate::rules::features::{RELEASE_0_4, RELEASE_0_5};
+use crate::rules::features::{RELEASE_0_4, RELEASE_0_5, RELEASE_0_13};
 use crate::rules::usage::Account;
 use crate::testing::*;
 
@@ -82,6 +82,41 @@ fn of_a(world: &World, bucket: &[u8]) -> Vec<i64> {
 fn number(result: &v1::CommandResult) -> i64 {
     assert!(result.own_id, "it has no id of its own");
     result.version as i64
+}
+
+/// `mc rb --force` destroyed all versions.
+#[test]
+fn what_an_s3_key_deletes_by_its_id_stays_in_the_trash() {
+    for order in [[0, 1, 2, 3], [3, 2, 1, 0], [1, 3, 0, 2]] {
+        let (mut world, ann, photos) = world();
+        world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+        let key = v1::PutS3Key {
+            credential_id: fresh(),
+            principal_id: ann.to_vec().into(),
+            wrapped_secret: vec![7; 66].into(),
+            ..Default::default()
+        };
+        let key = world.ok(ann, Kind::PutS3Key(key)).created_id;
+        let by_key = |world: &mut World, version| {
+            let (principal_id, kind) = (ann.to_vec().into(), Some(delete_version(&photos, "a", version)));
+            let command =
+                v1::Command { principal_id, credential_id: key.clone(), kind, ..Default::default() };
+            world.command(command).error.map(|error| DfsError::from(error).code)
+        };
+        world.ok(ann, put_inline(&photos, "a", b"before"));
+        world.ok(ann, set(Versioning::On));
+        let [one, two] = [b"one", b"two"].map(|body| world.ok(ann, put_inline(&photos, "a", body)).version);
+        let versions = [NULL_VERSION, one, two, world.ok(ann, delete(&photos, "a")).version];
+        for expected in [None, Some(ErrorCode::NotFound)] {
+            assert_eq!(order.map(|index| by_key(&mut world, versions[index])), [expected; 4]);
+        }
+        assert_eq!((of_a(&world, &photos).len(), world.counters().versions), (0, 3));
+        world.ok(ann, delete_version(&photos, "a", one));
+        assert_eq!(world.counters().versions, 2);
+        world.tick(2 * KEEP_MS);
+        world.expire_versions();
+        assert_eq!(world.counters().versions, 0);
+    }
 }
 
 #[test]

@@ -229,10 +229,41 @@ pub(crate) fn drop_one(
     head: &v1::HeadRow,
     version: u64,
 ) -> Result<(), RowError> {
-    let file_id = file_of(head)?;
-    if head.version != version || (head.deleted && !head.marker) {
-        return drop_version(ctx, file_id, version);
+    if head.version == version && (!head.deleted || head.marker) {
+        uncover(ctx, bucket_id, key, head)?;
     }
+    // If nothing is left, the file and its name go too.
+    drop_version(ctx, file_of(head)?, version)
+}
+
+/// The same for a version with content, current or past, which stays in the trash. Feature level 13.
+///
+/// No other version in the trash has an id of its own, so that tells S3 and links to take it for gone (`authz/horizon.rs`).
+pub(crate) fn trash_one(
+    ctx: &mut Ctx<'_>,
+    (bucket_id, key): (BucketId, &str),
+    head: &v1::HeadRow,
+    version: u64,
+    keep_ms: u64,
+) -> Result<(), RowError> {
+    let file_id = file_of(head)?;
+    if head.version == version {
+        version_times::replace(ctx, file_id, version)?;
+        uncover(ctx, bucket_id, key, head)?;
+    } else {
+        take_from_past(ctx, file_id, version)?;
+    }
+    let row = ctx.must_get::<Versions>(&(file_id, Newest(version)))?;
+    if row.published {
+        published::drop_version(ctx, file_id, version)?;
+    }
+    ctx.put::<Versions>(&(file_id, Newest(version)), &v1::VersionRow { own_id: true, ..row });
+    retire(ctx, bucket_id, file_id, version, keep_ms)
+}
+
+/// The current version is about to go, and the name gets its newest past version, if it has one.
+fn uncover(ctx: &mut Ctx<'_>, bucket_id: BucketId, key: &str, head: &v1::HeadRow) -> Result<(), RowError> {
+    let file_id = file_of(head)?;
     let name = (bucket_id, Tail(key.to_owned()));
     let next = match rows::first::<PastVersions>(ctx.kv(), &file_id)? {
         Some(((_, Newest(past)), ())) => {
@@ -256,6 +287,5 @@ pub(crate) fn drop_one(
         _ => {}
     }
     ctx.put::<Heads>(&name, &next);
-    // If nothing is left, the file and its name go too.
-    drop_version(ctx, file_id, version)
+    Ok(())
 }
