@@ -1,7 +1,7 @@
 //! What commands do and say about the share links and grants of a folder that goes. They name a prefix, so they would give the
 //! files of a later folder with that name.
 
-use dfs_client::{Client, DfsError, EndedLinks, v1};
+use dfs_client::{Client, DfsError, EndedLinks, ErrorCode, v1};
 use serde_json::{Value, json};
 
 use super::address::Address;
@@ -70,12 +70,11 @@ impl LinkReport {
         report
     }
 
-    /// Ends the grants and upload links of a folder that is deleted, and names the other links. A search that fails is only a
-    /// warning, because the files are gone and most folders have none.
+    /// Ends the grants and upload links of a folder that is deleted, and names the other links.
     pub async fn end_deleted(client: &Client, folder: &Address) -> Self {
         let mut found = match client.folder_links(&folder.folder()).await {
             Ok(found) => found,
-            Err(why) => return Self::unsearched(incomplete(folder, &why)),
+            Err(why) => return Self::unsearched(folder, &why),
         };
         let (ending, staying): (Vec<_>, Vec<_>) =
             found.links.drain(..).filter(|link| !link.ended).partition(|link| ends_on_delete(link, folder));
@@ -107,7 +106,10 @@ impl LinkReport {
         for folder in folders {
             let (links, grants, why) = match client.folder_links(&folder.folder()).await {
                 Ok(found) => (found.links, found.grants, found.incomplete),
-                Err(error) => (Vec::new(), Vec::new(), Some(error)),
+                Err(error) => {
+                    report.add(Self::unsearched(folder, &error));
+                    continue;
+                }
             };
             report.incomplete |= why.is_some();
             report.warnings.extend(why.map(|why| incomplete(folder, &why)));
@@ -137,9 +139,14 @@ impl LinkReport {
         report
     }
 
-    /// For links that a search could not find.
-    fn unsearched(warning: String) -> Self {
-        Self { incomplete: true, warnings: vec![warning], ..Default::default() }
+    /// A search has failed. That is no failure if the caller may never see these links, because the command has done all that it can.
+    fn unsearched(folder: &Address, why: &DfsError) -> Self {
+        match why.code {
+            ErrorCode::PermissionDenied => {
+                Self { incomplete: true, warnings: vec![incomplete(folder, why)], ..Default::default() }
+            }
+            _ => Self::failed(not_ended(folder, incomplete(folder, why))),
+        }
     }
 
     pub fn failed(failure: CliError) -> Self {
@@ -249,4 +256,16 @@ pub(super) fn stays(what: &str, command: &str) -> String {
 
 fn incomplete(folder: &Address, why: &DfsError) -> String {
     format!("share links to {folder} may stay, because not all could be searched: {}", why.message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_search_that_fails_is_no_success() {
+        let folder = Address::parse("dfs://photos/in/").unwrap();
+        let fails = |code| LinkReport::unsearched(&folder, &DfsError::new(code, "why")).failure.is_some();
+        assert_eq!([ErrorCode::Unavailable, ErrorCode::PermissionDenied].map(fails), [true, false]);
+    }
 }
