@@ -334,6 +334,8 @@ def a_deny_binds_as_it_is_meant():
         KINDS,
         [
             (deny("GetObject", f"{name}/hr"), "hr/pay", "hr-public/a"),
+            (deny("GetObject", f"{name}/hr//*"), "hr/pay", "hr-public/a"),
+            (deny("GetObject", f"{name}/hr%2F*"), "hr/pay", "hr-public/a"),
             (deny("GetObjectVersion", objects), "a", None),
             (deny("GetObjectVersion*", objects), "a?versionId=OLD", "a"),
             (only_if("StringEquals", "aws:username", bucket.user.title()), "a", None),

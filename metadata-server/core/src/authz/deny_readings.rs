@@ -6,6 +6,7 @@ use core::net::IpAddr;
 use dfs_proto::v1;
 use dfs_proto::v1::PolicyTest;
 use dfs_types::ids::hex;
+use dfs_types::percent;
 
 use super::Viewer;
 use super::policies::{SECURE_TRANSPORT, VARIABLES, any_resource, fits, is_in, network};
@@ -25,13 +26,27 @@ pub(super) fn names_action(statement: &v1::PolicyStatement, viewer: &Viewer, act
 pub(super) fn names_resource(statement: &v1::PolicyStatement, viewer: &Viewer, resource: &str) -> bool {
     has_them(statement, viewer)
         && any_resource(statement, viewer, |pattern| match resource.contains('/') {
-            true => is_folder_of(pattern, resource),
+            true => {
+                is_folder_of(pattern, resource)
+                    || respelled(pattern)
+                        .is_some_and(|meant| fits(&meant, resource) || is_folder_of(&meant, resource))
+            }
             false => statement.principals.is_empty() && fits(pattern, &format!("{resource}/")),
         })
 }
 
 fn is_folder_of(pattern: &str, resource: &str) -> bool {
     pattern.contains('/') && !pattern.ends_with(['/', '*']) && fits(&format!("{pattern}/*"), resource)
+}
+
+/// The key of a resource that was copied from a URL, or that a template has joined with a second slash. `*//*` is meant as it is.
+fn respelled(pattern: &str) -> Option<String> {
+    let (bucket, key) = pattern.split_once('/').filter(|(_, key)| key.contains('%') || key.contains("//"))?;
+    let mut key = percent::decode(key).unwrap_or_else(|| key.to_owned());
+    if !key.contains("*//") {
+        key = key.replace("//", "/");
+    }
+    Some(format!("{bucket}/{key}"))
 }
 
 /// Whether a value is another spelling of the request's own. A negated test denies more as it is written, and has no other reading.
@@ -83,6 +98,19 @@ mod tests {
             ("b", "b/a", false),
         ] {
             assert_eq!(is_folder_of(pattern, resource), expected, "{pattern} {resource}");
+        }
+    }
+
+    #[test]
+    fn a_key_is_also_read_decoded_and_with_single_slashes() {
+        for (pattern, meant) in [
+            ("b/hr//*", Some("b/hr/*")),
+            ("b/pay%20slips%2F*", Some("b/pay slips/*")),
+            ("b/100%/*", Some("b/100%/*")),
+            ("b/*//*", Some("b/*//*")),
+            ("b//*", None),
+        ] {
+            assert_eq!(respelled(pattern).as_deref(), meant, "{pattern}");
         }
     }
 
