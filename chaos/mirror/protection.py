@@ -1,10 +1,13 @@
 """What a mirror's destination keeps, the way back to a time, and when a mirror is not in sync."""
 
+import os
 import re
+import secrets
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
+from helpers import until
 from sites import Cluster, fail_back, forget_checkpoints, mirror, mirrored, run_cases, site, standby
 
 SIX = {name: f"first {name}" for name in "abcdef"}
@@ -166,6 +169,41 @@ def a_bucket_that_the_key_has_lost():
     reader.run(*command, failures=0)
 
 
+def lose_chunks(cluster, bucket, store):
+    """What `store` writes has its only replica on a chunk server that is then down."""
+    os.environ.update(DFS_NODE_SUSPECT_MS="3000", DFS_NODE_DOWN_MS="4000")
+    cluster.dev("stop", "m1")
+    cluster.dev("start", "m1")
+    cluster.wait()
+    cluster.run("bucket", "create", bucket, "--copies", "1", "--min-ack", "1", "--trash-retention", "30d")
+    cluster.dev("kill", "n2", "n3")
+    until("two nodes down", lambda: cluster.attempt("node", "ls").stdout.count('"down"') >= 2, seconds=40)
+    store()
+    cluster.dev("start", "n2", "n3")
+    cluster.dev("kill", "n1")
+    until("the loss", lambda: cluster.run("cluster", "fsck", bucket, exits=range(9))["files_lost"] == 1, seconds=40)
+
+
+def a_file_that_one_side_has_lost():
+    """It was listed like any other, so the mirror was in sync, and the fail-back had nothing to do."""
+    files = {"large": secrets.token_hex(20_000), "small": "a"}
+    site.run("bucket", "create", "lost-copy")
+    site.put("lost-copy", files)
+    lose_chunks(standby, "lost-copy", lambda: mirror("lost-copy", copied=2))
+    mirror("lost-copy", copied=1, unchanged=1)
+    assert standby.files("lost-copy") == files
+    standby.dev("start", "n1")
+
+    # The same content would share the replicas of the first bucket.
+    files["large"] = secrets.token_hex(20_000)
+    lose_chunks(site, "lost-file", lambda: (site.put("lost-file", files), mirror("lost-file", copied=2)))
+    fail_back("lost-file", "--as-of", moment(), "--dry-run", copied=1, unchanged=1)
+    fail_back("lost-file", copied=1, unchanged=1)
+    assert site.files("lost-file") == files
+    mirror("lost-file", copied=0)
+    site.dev("start", "n1")
+
+
 if __name__ == "__main__":
     run_cases(
         [
@@ -176,5 +214,6 @@ if __name__ == "__main__":
             locks_arrive,
             folders_without_files,
             a_bucket_that_the_key_has_lost,
+            a_file_that_one_side_has_lost,
         ]
     )
