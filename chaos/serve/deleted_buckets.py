@@ -144,6 +144,20 @@ def only_the_owner_and_administrators_purge(s3):
     assert restored_files(s3, "anns") == FILES
 
 
+def another_name_ends_no_deny(s3):
+    dfsctl("user add cy")
+    cy = with_key("cy-all", "--user cy")
+    dfsctl(f"{cy} bucket create firm")
+    fill(s3, "firm", FILES)
+    deny = {"Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::firm/a/*"}
+    Path("deny.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [deny]}))
+    dfsctl("policy put closed deny.json")
+    dfsctl("policy attach closed cy")
+    force_remove(s3, "firm")
+    assert "its own name" in dfsctl(f"{cy} bucket restore firm --as open", code=5).stderr
+    dfsctl(f"{cy} bucket restore firm")
+
+
 def a_bucket_goes_with_the_last_file_of_its_trash(s3):
     for name, retention in (("brief", "3s"), ("none", "0")):
         dfsctl(f"bucket create {name} --trash-retention {retention}")
@@ -218,6 +232,7 @@ CASES = [
     versions_that_s3_deletes_stay_in_the_trash,
     several_of_one_name_are_told_apart,
     only_the_owner_and_administrators_purge,
+    another_name_ends_no_deny,
     a_bucket_goes_with_the_last_file_of_its_trash,
     delete_markers_push_no_version_out,
     an_empty_prefix_is_refused,

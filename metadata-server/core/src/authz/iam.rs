@@ -250,7 +250,7 @@ impl Viewer {
     }
 
     /// The same if it may deny this for any key of the bucket.
-    pub(super) fn iam_denial_for_some_key(
+    pub(crate) fn iam_denial_for_some_key(
         &self,
         bucket: &v1::BucketRow,
         called: S3Action,

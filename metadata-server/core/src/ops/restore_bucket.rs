@@ -4,6 +4,7 @@ use dfs_proto::v1;
 use dfs_types::{ErrorCode, PrincipalId};
 
 use super::ctx::{Ctx, OpResult, refuse};
+use crate::authz::S3Action;
 use crate::rights::Operation;
 use crate::rows::Tail;
 use crate::rows::buckets::{Buckets, BucketsByName, DeletedBuckets};
@@ -24,6 +25,16 @@ pub(super) fn apply(ctx: &mut Ctx<'_>, c: &v1::RestoreBucket) -> OpResult {
     if let Some(viewer) = ctx.viewer() {
         // A policy that denies creating a bucket of this name denies this too.
         viewer.owner_of_new_bucket(&c.to, &[])?;
+        // A Deny names the bucket, so another name would end it.
+        let guarded = [S3Action::GetObject, S3Action::GetObjectVersion, S3Action::DeleteObjectVersion];
+        if c.to != c.name
+            && let Some(denial) =
+                guarded.into_iter().find_map(|one| viewer.iam_denial_for_some_key(&bucket, one))
+        {
+            let message =
+                format!("{}: restore it under its own name, or ask an administrator", denial.message);
+            return refuse(ErrorCode::PermissionDenied, message);
+        }
     }
     let name = Tail(c.to.clone());
     if ctx.get::<BucketsByName>(&name)?.is_some() {
