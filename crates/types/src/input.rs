@@ -89,7 +89,7 @@ pub fn parse_duration_ms(text: &str) -> Result<u64, String> {
     let text = text.trim();
     refuse_comma(text)?;
     if text.split(|c: char| !c.is_alphabetic()).any(|unit| unit == "M") {
-        return Err("M could be minutes or months: write m or months".to_owned());
+        return Err("M could be minutes or months: write min or months".to_owned());
     }
     let unit = if is_bare_number(text) { "s" } else { "" };
     let too_long = || "that is too long".to_owned();
