@@ -153,7 +153,7 @@ mod tests {
         let (same, earlier) = (dates::http(1_767_323_045_000), dates::http(1_767_323_044_000));
         let verdict = |given: &[(&'static str, &str)]| {
             let header = |&(name, value): &(&'static str, &str)| {
-                (http::HeaderName::from_static(name), HeaderValue::from_str(value).unwrap())
+                (http::HeaderName::from_static(name), HeaderValue::from_bytes(value.as_bytes()).unwrap())
             };
             for_read(&given.iter().map(header).collect(), &info)
         };
