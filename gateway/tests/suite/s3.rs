@@ -36,15 +36,15 @@ async fn what_was_signed_goes_along_with_the_call_that_does_the_work() {
     bench.stop().await;
 }
 
-/// The cluster keeps deleted files, and S3 does not show them. A bucket that had one could not be deleted.
+/// The gateway purged a trash that was in the way, which had the last copies. The fake cluster refuses, as one at level 12 does.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_without_objects_can_be_deleted() {
+async fn deleting_a_bucket_purges_no_trash() {
     let bench = Bench::start().await;
     assert_eq!(bench.ask_s3("PUT /bucket/a", "", b"hello").await.status, 200);
     assert_eq!(bench.ask_s3("DELETE /bucket", "", b"").await.status, 409);
     assert_eq!(bench.ask_s3("DELETE /bucket/a", "", b"").await.status, 204);
-    assert_eq!(bench.ask_s3("DELETE /bucket", "", b"").await.status, 204);
-    assert!(bench.cluster.world.lock().metadata.kept.is_empty());
+    assert_eq!(bench.ask_s3("DELETE /bucket", "", b"").await.status, 409);
+    assert_eq!(bench.cluster.world.lock().metadata.kept.len(), 1);
     bench.stop().await;
 }
 
