@@ -102,6 +102,13 @@ impl World {
         (self, ann, id)
     }
 
+    /// The level rises one by one.
+    pub fn raise_to(&mut self, last: u32) {
+        for level in features::level(&self.kv).unwrap() + 1..=last {
+            self.ok(self.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level }));
+        }
+    }
+
     /// Applies one command in an entry of its own.
     pub fn command(&mut self, command: v1::Command) -> v1::CommandResult {
         self.entry(vec![command]).pop().expect("one result a command")

@@ -68,7 +68,7 @@ fn it_returns_without_its_grants_and_old_links() {
     world.ok(ann, share("photos", bob, Actions::ALL));
     let link = v1::PutLink { link_id: fresh(), bucket_id: photos.clone(), ..Default::default() };
     world.ok(ann, Kind::PutLink(link.clone()));
-    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.raise_to(RELEASE_0_13);
     let link_id = CredentialId::from_slice(&link.link_id).unwrap();
     assert!(Viewer::load(&world.kv, ann, link_id).is_ok());
 
@@ -126,7 +126,7 @@ fn its_owners_quota_evicts_from_it_too() {
 fn open_uploads_count_through_every_stage() {
     let (mut world, ann, photos) = trashed(RELEASE_0_13);
     world.node("n1", "a");
-    let uploads = [1, 2, 3].map(|n| world.upload(ann, &photos, "c", &[n], &["n1"]));
+    let uploads = [1, 2, 3].map(|n| world.upload_at(ann, &photos, "c", &[n], &["n1"], 1, false));
     world.ok(ann, drop_bucket("photos"));
     world.ok(ann, abort(&uploads[0]));
     world.ok(ann, restore(&photos, "photos"));

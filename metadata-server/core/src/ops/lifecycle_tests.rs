@@ -226,7 +226,7 @@ fn uploads_that_nobody_completes_end() {
 #[test]
 fn delete_markers_take_no_place_among_the_versions_that_are_kept() {
     let (mut world, ann, photos) = world(Versioning::On);
-    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.raise_to(RELEASE_0_13);
     world.ok(ann, set(vec![v1::LifecycleRule { past_days: 1, past_kept: 2, ..rule("a") }]));
     let written: Vec<u64> = (0..3).map(|_| put(&mut world, ann, &photos, "a").version).collect();
     for _ in 0..4 {
@@ -252,7 +252,7 @@ fn more_than_a_hundred_rules_need_level_13() {
     let numbered = |id: u32| v1::LifecycleRule { expire_days: 1, ..rule(&id.to_string()) };
     world.ok(ann, set((0..100).map(numbered).collect()));
     world.fails(ann, set((0..101).map(numbered).collect()), ErrorCode::FailedPrecondition);
-    world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+    world.raise_to(RELEASE_0_13);
     world.ok(ann, set((0..1000).map(numbered).collect()));
 }
 

@@ -89,7 +89,7 @@ fn number(result: &v1::CommandResult) -> i64 {
 fn what_an_s3_key_deletes_by_its_id_stays_in_the_trash() {
     for order in [[0, 1, 2, 3], [3, 2, 1, 0], [1, 3, 0, 2]] {
         let (mut world, ann, photos) = world();
-        world.ok(world.admin, Kind::RaiseFeatureLevel(v1::RaiseFeatureLevel { level: RELEASE_0_13 }));
+        world.raise_to(RELEASE_0_13);
         let key = v1::PutS3Key {
             credential_id: fresh(),
             principal_id: ann.to_vec().into(),
