@@ -1,5 +1,5 @@
 //! A file whose chunks the cluster has lost is listed like any other, and the local file may be its last copy. So while the cluster
-//! lacks any chunk, the sync asks about each file that it would call unchanged.
+//! may lack any chunk, the sync asks about each file that it would call unchanged.
 
 use std::io;
 

@@ -116,7 +116,10 @@ impl Session {
         }
         let with_hazards = request.with_hazards && rights.is_some();
         let compares_tags = with_hazards && query::system::compares_tags(view, bucket)?;
-        let has_lost_chunks = with_hazards && query::has_lost_chunks(view)?;
+        // The chunks of a node that is down enter the list of deficits only as its recheck reaches them.
+        let has_lost_chunks = with_hazards
+            && (query::has_lost_chunks(view)?
+                || query::nodes_to_recheck(view)?.iter().any(|node| node.chunks > 0));
         Ok(v1::ListResponse {
             entries,
             earlier,
