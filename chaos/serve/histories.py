@@ -294,13 +294,20 @@ def put_back_or_restored_beside_healthy_machines():
         pattern = r"`dfsctl (cluster members add \S+ \S+)`"
         command = until("the way back", lambda: re.search(pattern, server.log.read_text()))[1]
         until("the addition", lambda: not dfsctl(f"--config admin/peers.toml {command}", code=None).returncode)
+        is_member_again(server)
+
+    def is_member_again(server):
         until("three members", lambda: len(voters()) == 3)
         peers_work()
         server.process.terminate()
         server.process.wait(60)
 
     copy("a.old", "a")
-    rejoins(Server("a", *host).says("went back in time"))
+    server = Server("a", *host)
+    # Its member elects itself. If the peers' leader calls before it has applied an entry of its own, there is no fork,
+    # and it catches up like any follower.
+    until("a fork or a follower", lambda: re.search("went back in time|Other machines have", server.log.read_text()))
+    (rejoins if "went back in time" in server.log.read_text() else is_member_again)(server)
 
     restore = "--restore before-growth --kit kit"
     assert "still runs on other machines" in dfsctl(f"serve x {restore}", *host, code=4, timeout=90).stderr
