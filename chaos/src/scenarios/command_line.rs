@@ -167,7 +167,7 @@ const SHOWN: &[(&str, &str)] = &[
     ("key ls", "key ls"),
     ("key add", "key add"),
     ("key rotate", "key rotate"),
-    ("key prune", "key prune"),
+    ("key prune", "key prune --abandon-backups"),
     ("explain", "explain"),
     ("explain CODE", "explain not_found"),
     ("dev status", "dev status --data-dir %"),
