@@ -158,11 +158,15 @@ fn stale_grants(cluster: &Cluster, ann: &User<'_>, bob: &User<'_>) -> Result<()>
 
     // A grant is left on a name without a folder. One move is atomic, and the other is not.
     share()?;
-    for from in ["archive/Secret", "team/Secret"] {
+    // Bob reads the bucket `team` already, so he is no new reader of its files.
+    for (from, named) in [
+        ("archive/Secret", "the user bob, by their access to dfs://archive/Plans/"),
+        ("team/Secret", "the grant of dfs://archive/Plans/ to bob"),
+    ] {
         ann.run("rm -r --keep-shared dfs://archive/Plans")?;
         ann.put(&format!("{from}/a"), "private")?;
         let refused = ann.output(&format!("mv -r dfs://{from} dfs://archive/Plans"))?;
-        let is_named = said(&refused).contains("the user bob, by their access to dfs://archive/Plans/");
+        let is_named = said(&refused).contains(named);
         ensure!(!refused.status.success() && is_named && !bob_reads()?, "{refused:?}");
         ann.run(&format!("mv -r --allow-shared dfs://{from} dfs://archive/Plans"))?;
         ensure!(bob_reads()?);
