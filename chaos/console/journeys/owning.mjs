@@ -290,6 +290,7 @@ await journey({
     assert.equal(await opened(file), "route.txt");
     await rename(bob, "/team/", "Trip", "Lisbon");
     await button(bob, "Undo").click();
+    await sees(bob, "1 file moved back");
     await link(bob, "Trip").waitFor();
     assert.deepEqual([await opened(folder), await opened(file)], ["Trip", "route.txt"]);
     await rename(bob, "/team/", "Trip", "Porto");
