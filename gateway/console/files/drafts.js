@@ -13,9 +13,20 @@ export const drafts = new Store(/** @type {Record<string, Draft | undefined>} */
 /** As a textarea has it. @param {string} stored */
 export const editable = (stored) => stored.replace(/^\ufeff/, "").replace(/\r\n?/g, "\n");
 
-/** With the byte order mark and the line endings that the file had. @param {Draft} draft */
-export const storable = ({ base, text }) =>
-  (base.startsWith("\ufeff") ? "\ufeff" : "") + text.replaceAll("\n", base.match(/\r\n?|\n/)?.[0] ?? "\n");
+/**
+ * With the byte order mark and the line endings that the file had. They can differ within a file, as in a spreadsheet's CSV.
+ * @param {Draft} draft
+ */
+export function storable({ base, text }) {
+  const lines = base.replace(/^\ufeff/, "").split(/(?<=\n|\r(?!\n))/);
+  const endings = lines.flatMap((line) => line.match(/\r\n?|\n/) ?? []);
+  const unchanged = Map.groupBy(lines.toReversed(), (line) => line.replace(/\r\n?/, "\n"));
+  // A changed line ends as the one that stood in its place.
+  const stored = text
+    .split(/(?<=\n)/)
+    .map((line, at) => unchanged.get(line)?.pop() ?? line.replace("\n", endings[at] ?? endings.at(-1) ?? "\n"));
+  return (base.startsWith("\ufeff") ? "\ufeff" : "") + stored.join("");
+}
 
 /** @param {Draft | undefined} draft */
 export const isChanged = (draft) => draft && draft.text !== editable(draft.base);
@@ -59,5 +70,5 @@ export function moveDraft(from, to) {
 /** Fetches the draft that a file has left under a former name. @param {dfs.FileInfo} file */
 export async function adoptDraft({ path, serial }) {
   const former = Object.keys(drafts.value).find((name) => name !== path && drafts.value[name]?.file.serial === serial);
-  if (former && !(await stat({ path: former }).catch(() => true))) moveDraft(former, path);
+  if (former && (await stat({ path: former }).catch(() => ({ serial })))?.serial !== serial) moveDraft(former, path);
 }

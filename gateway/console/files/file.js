@@ -159,8 +159,10 @@ export function FileView({ path, query }) {
   const follow = async (signal) => {
     const found = await load(path);
     if (found.file) await adoptDraft(found.file);
-    const former = seen.current ?? drafts.value[path]?.file;
-    const moved = !found.file && former && (await renamed(former, root));
+    const edited = drafts.value[path]?.file;
+    // Another file may have taken the name.
+    const former = found.file ? edited?.serial !== found.file.serial && edited : (seen.current ?? edited);
+    const moved = former && (await renamed(former, root));
     if (moved && moved.path !== path && !signal.aborted && moveDraft(path, moved.path))
       replaceRoute(href("file", moved.path, query));
     seen.current = found.file;
