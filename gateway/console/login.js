@@ -146,7 +146,12 @@ const hasEnded = (user, token) =>
 /** Both come from the link, so `user` may be any text. @param {{user: string, token: string}} props */
 export function Invitation({ user, token }) {
   const [isOver, setOver] = useState(/** @type {boolean | undefined} */ (undefined));
-  useEffect(() => void hasEnded(user, token).then(setOver), []);
+  useEffect(() => {
+    hasEnded(user, token).then((ended) => {
+      if (ended) forgetInvitation();
+      setOver(ended);
+    });
+  }, []);
   useTitle(isOver ? "Invitation" : "Choose a password");
   const choose = form({
     action: "Save and log in",

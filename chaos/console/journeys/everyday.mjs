@@ -114,6 +114,23 @@ await journey({
     }
   },
 
+  async "a second Enter uses no further download"() {
+    await putFiles("/team/pressed/", { "a.bin": "a" });
+    const page = await recipient(
+      await shareLink(ann, "/team/pressed/a.bin", { maxUses: 5, details: { label: "keys" } }),
+    );
+    await link(page, "Download").focus();
+    const pressTwice = async () => {
+      await page.keyboard.press("Enter", { delay: 60 });
+      await page.keyboard.press("Enter");
+    };
+    await Promise.all([page.waitForEvent("download"), pressTwice()]);
+    await settle(page);
+    const { links } = await api(ann, "ListLinks", {});
+    assert.equal(links.find(({ details }) => details?.label === "keys").uses, "1");
+    await page.close();
+  },
+
   async "a double click restores once, and shows no error"() {
     await putFiles("/team/twice/", { "a.txt": "old", "b.txt": "b" });
     await overwrite("/team/twice/a.txt", "new");
@@ -155,6 +172,11 @@ await journey({
     await checkBoth(late, "used-invitation");
     await link(late, "I have a password already").click();
     await button(late, "Log in").waitFor();
+    await dana.goto("about:blank");
+    await dana.goto(origin + urlPath);
+    await sees(dana, "This invitation has ended");
+    await dana.reload();
+    await button(dana, "Log out").waitFor();
     await Promise.all([dana.close(), late.close()]);
   },
 
@@ -239,6 +261,30 @@ await journey({
     assert.deepEqual(await names("team", "back/"), []);
     await saved(ann, "Save anyway");
     assert.equal(await cat("/team/back/a.txt"), "new");
+  },
+
+  async "a draft does not go to a new file under its old name"() {
+    for (const [folder, to, opened] of [
+      ["first", "second", "second"],
+      ["third", "fourth", "third"],
+    ]) {
+      await putFiles(`/team/${folder}/`, { "a.txt": "template" });
+      await edit(ann, `/team/${folder}/a.txt`, "mine");
+      await visit(ann, "buckets");
+      await api(ann, "RenamePrefix", { from: `/team/${folder}/`, to: `/team/${to}/` });
+      await putFiles(`/team/${folder}/`, { "a.txt": "template" });
+      await visit(ann, `file/team/${opened}/a.txt`);
+      await ann.waitForURL(new RegExp(`${to}/a.txt`));
+      await saved(ann);
+      assert.deepEqual([await cat(`/team/${folder}/a.txt`), await cat(`/team/${to}/a.txt`)], ["template", "mine"]);
+    }
+  },
+
+  async "a save keeps the ending of each line"() {
+    await putFiles("/team/endings/", { "a.txt": 'a,"x\ny"\r\nb,c\r\nd,e' });
+    await edit(ann, "/team/endings/a.txt", 'a,"x\ny"\nb,C\nd,e');
+    await saved(ann);
+    assert.equal(await cat("/team/endings/a.txt"), 'a,"x\ny"\r\nb,C\r\nd,e');
   },
 
   async "the marks of a merge are saved only on request"() {
