@@ -99,17 +99,36 @@ const UPGRADE_CASES: &[Case] = &[
     ),
     ("moved", VERSIONS, &["a=1", "mark", "mv @a @b", "|", EMPTY, "|", EMPTY, "+restored a,deleted b", "a?1"]),
     (
-        "kept",
-        TRASH,
-        &["a=1", "mark", "a=2", "b=3", "mv @a @b", "|", "|", "a=4", "rm @a", EMPTY, "!b: it came", "a?1"],
-    ),
-    (
         "arrived",
         VERSIONS,
         &[SUSPENDED, "a=1", "mark", "mv @a @b", "b=2", "|", "!b: it came", "|", "!b: it came", "b?2"],
     ),
     ("written", TRASH, &["a=1", "mark", "a=2", "b=3", "|", "|", "+restored a,deleted b", "a?1"]),
 ];
+/// Level 11 does not record where the content of `b` came from, so a restore must spare it.
+const KEPT_AT_11: Case = (
+    "kept",
+    TRASH,
+    &["a=1", "mark", "a=2", "b=3", "mv @a @b", "|", "|", "a=4", "rm @a", EMPTY, "!b: it came", "a?1"],
+);
+const KEPT: Case = (
+    "kept",
+    TRASH,
+    &[
+        "a=1",
+        "mark",
+        "a=2",
+        "b=3",
+        "mv @a @b",
+        "|",
+        "|",
+        "a=4",
+        "rm @a",
+        EMPTY,
+        "+restored a,deleted b",
+        "a?1",
+    ],
+);
 
 fn upgrade(_: &Context) -> Result<()> {
     let Some(former) = std::env::var_os(needs::FORMER_PROGRAMS) else {
@@ -117,18 +136,20 @@ fn upgrade(_: &Context) -> Result<()> {
     };
     let shell = Shell(Cluster::prepare(&ClusterOptions::default())?);
     shell.0.up_with(&Path::new(&former).canonicalize()?)?;
-    if shell.json("cluster feature-level")?["feature_level"].as_u64() < Some(11) {
+    let level = shell.json("cluster feature-level")?["feature_level"].as_u64();
+    if level < Some(11) {
         println!("  that release records no renames");
         return Ok(());
     }
-    let mut restores = vec![String::new(); UPGRADE_CASES.len()];
+    let cases = [UPGRADE_CASES, &[if level == Some(11) { KEPT_AT_11 } else { KEPT }]].concat();
+    let mut restores = vec![String::new(); cases.len()];
     for phase in 0..3 {
         match phase {
             0 => {}
             1 => shell.text("dev down").and_then(|_| shell.0.up_again())?,
             _ => shell.0.raise_feature_level()?,
         }
-        for ((name, options, steps), restore) in UPGRADE_CASES.iter().zip(&mut restores) {
+        for ((name, options, steps), restore) in cases.iter().zip(&mut restores) {
             if phase == 0 {
                 shell.text(&format!("bucket create {name} {options}"))?;
             }
